@@ -10,9 +10,11 @@ use super::renumbering::renumbered;
 use super::request::{Object, RestoreRequest};
 use super::selection::{Selection, no_database};
 use crate::catalog::descriptor::*;
+use crate::catalog::lesser::Lesser;
 use crate::catalog::routines::Routine;
 use crate::catalog::store::{self, NameKind};
 use crate::catalog::{Catalog, descriptor_oid, ids, table_index_names};
+use crate::functions::Volatility;
 use crate::pg_catalog::relations::schema_name;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -99,7 +101,7 @@ impl Binding {
                 reserved.move_rows(selection, table);
                 table.first_row_id = first_row_id;
             }
-            descriptor = renumbered(&descriptor, &mut |id| binding.id(id))?;
+            descriptor = renumbered(&descriptor, &selection.catalog, &mut |id| binding.id(id))?;
             if let Descriptor::Role(role) = &mut descriptor
                 && let Some(found) = here.role(role.oid)
             {
@@ -225,16 +227,11 @@ impl Binding {
                     fits
                 });
             }
-            renumbered(descriptor, &mut |id| {
-                needed.insert(id);
-                id
-            })?;
+            needed.extend(named_by(descriptor, there)?);
         }
+        add_indirect_needs(&mut needed, there)?;
         for (old, name) in outside.iter().filter(|(oid, _)| needed.contains(*oid)) {
-            let refused = |state, fault: &str| {
-                Error::new(state, format!("the table needs {name}, which {fault}"))
-                    .hint("Restore its database under another name, and copy the rows from there.")
-            };
+            let refused = |state, fault: &str| unfit(name, state, fault);
             let absent = || refused(SqlState::UNDEFINED_OBJECT, "does not exist");
             let found = *known.get(name).ok_or_else(absent)?;
             let types = there.named_type(*old).zip(here.named_type(found));
@@ -271,8 +268,57 @@ impl Binding {
             }
             self.find(*old, found);
         }
+        // An operator or a cast of the same name may stand for another function.
+        for then in needed.iter().filter_map(|old| there.lesser(*old)) {
+            let was = BTreeSet::from_iter(made_of(then, there).map(|it| self.id(it)));
+            let now = here.lesser(self.id(then.oid));
+            if now.is_some_and(|now| !made_of(now, here).all(|it| was.contains(&it))) {
+                let name = there.lesser_described(&[], then);
+                return Err(unfit(
+                    &name,
+                    SqlState::DATATYPE_MISMATCH,
+                    "is another one now",
+                ));
+            }
+        }
         Ok(())
     }
+}
+
+fn unfit(name: &str, state: SqlState, fault: &str) -> Error {
+    Error::new(state, format!("the table needs {name}, which {fault}"))
+        .hint("Restore its database under another name, and copy the rows from there.")
+}
+
+/// The functions and dictionaries of users that it stands for.
+fn made_of(own: &Lesser, catalog: &Catalog) -> impl Iterator<Item = ObjectId> {
+    let needs = own.needs().into_iter();
+    needs.filter(|it| catalog.routine(*it).is_some() || catalog.lesser(*it).is_some())
+}
+
+fn named_by(descriptor: &Descriptor, catalog: &Catalog) -> Result<Vec<ObjectId>> {
+    let mut ids = Vec::new();
+    renumbered(descriptor, catalog, &mut |id| {
+        ids.push(id);
+        id
+    })?;
+    Ok(ids)
+}
+
+/// Adds what immutable functions and operators are made of: see [`keeps_values`].
+fn add_indirect_needs(needed: &mut BTreeSet<ObjectId>, catalog: &Catalog) -> Result<()> {
+    let mut left = Vec::from_iter(needed.iter().copied());
+    while let Some(id) = left.pop() {
+        let mut more = catalog.lesser(id).map_or_else(Vec::new, |it| it.needs());
+        if let Some(routine) = catalog.routine(id)
+            && routine.volatility == Volatility::Immutable
+            && let Some(descriptor) = catalog.descriptor(id)
+        {
+            more.extend(named_by(&descriptor, catalog)?);
+        }
+        left.extend(more.into_iter().filter(|it| needed.insert(*it)));
+    }
+    Ok(())
 }
 
 pub(super) fn not_empty(database: &str) -> Error {
@@ -347,7 +393,9 @@ fn reads(now: &SqlType, then: &SqlType) -> bool {
         }),
         (SqlType::Composite(now), SqlType::Composite(then)) => {
             let mut fields = now.fields().iter().zip(then.fields());
-            now.numbers() == then.numbers() && fields.all(|(now, then)| reads(&now.1, &then.1))
+            // Checks and indexes have the names of the fields.
+            now.numbers() == then.numbers()
+                && fields.all(|(now, then)| now.0 == then.0 && reads(&now.1, &then.1))
         }
         _ if then.as_made_range().is_some() => {
             now.as_made_range().map(|it| &it.subtype) == then.as_made_range().map(|it| &it.subtype)
@@ -377,8 +425,7 @@ fn result(catalog: &Catalog, routine: &Routine) -> (String, bool) {
 
 /// What an immutable function has given may stand in indexes and generated columns, which are not computed again.
 fn keeps_values(then: &Routine, now: &Routine) -> bool {
-    then.volatility != crate::functions::Volatility::Immutable
-        || (&then.body, then.strict) == (&now.body, now.strict)
+    then.volatility != Volatility::Immutable || (&then.body, then.strict) == (&now.body, now.strict)
 }
 
 /// What a domain asks of its values.

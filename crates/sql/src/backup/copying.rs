@@ -56,7 +56,7 @@ pub(crate) async fn copy_database(
         if let Descriptor::Table(table) = &mut descriptor {
             reserved.move_rows(&selection, table);
         }
-        match renumbered(&descriptor, &mut |id| binding.id(id))? {
+        match renumbered(&descriptor, &selection.catalog, &mut |id| binding.id(id))? {
             Descriptor::Role(role) if role.default_acls.is_empty() => {}
             Descriptor::Role(role) => roles.push(role),
             other => binding.descriptors.push(other),

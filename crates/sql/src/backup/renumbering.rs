@@ -4,6 +4,7 @@
 //! of the fields that they stand under. **A new field that holds an id must be named here.** Rows hold none, but for values of
 //! `oid` and its kin, which are data.
 
+use crate::catalog::Catalog;
 use crate::catalog::descriptor::{Descriptor, FIRST_USER_OBJECT_ID, ObjectId};
 use crate::catalog::row_types::DERIVED_ID_STEP;
 use crate::query::type_names::kept_id;
@@ -73,16 +74,21 @@ const TEXTS: &[&str] = &[
 /// Is shown each id, and says what it becomes.
 type Map<'m> = dyn FnMut(ObjectId) -> ObjectId + 'm;
 
-pub(super) fn renumbered(descriptor: &Descriptor, map: &mut Map<'_>) -> Result<Descriptor> {
+/// `source`: the catalog that has the descriptor.
+pub(super) fn renumbered(
+    descriptor: &Descriptor,
+    source: &Catalog,
+    map: &mut Map<'_>,
+) -> Result<Descriptor> {
     let failed = |error| Error::internal(format!("a descriptor cannot be renumbered: {error}"));
     let mut json = serde_json::to_value(descriptor).map_err(failed)?;
     // Row types and arrays follow the object that their ids are derived from.
     let mut whole = |id: ObjectId| map(id % DERIVED_ID_STEP) + (id - id % DERIVED_ID_STEP);
-    visit(&mut json, "", &mut whole);
+    visit(&mut json, "", source, &mut whole);
     serde_json::from_slice(&super::ledger::encode(&json)).map_err(failed)
 }
 
-fn visit(value: &mut Value, field: &str, map: &mut Map<'_>) {
+fn visit(value: &mut Value, field: &str, source: &Catalog, map: &mut Map<'_>) {
     match value {
         Value::Number(number) => {
             let id = number.as_u64().and_then(|it| ObjectId::try_from(it).ok());
@@ -94,12 +100,19 @@ fn visit(value: &mut Value, field: &str, map: &mut Map<'_>) {
             }
         }
         Value::String(text) if field == "Packed" => *text = in_packed_type(text, map),
-        Value::String(text) if TEXTS.contains(&field) => *text = in_sql(text, map),
-        Value::Array(items) => items.iter_mut().for_each(|item| visit(item, field, map)),
+        Value::String(text) if TEXTS.contains(&field) => *text = in_sql(text, source, map),
+        Value::Array(items) => items
+            .iter_mut()
+            .for_each(|item| visit(item, field, source, map)),
         Value::Object(fields) => {
             for (name, mut inner) in std::mem::take(fields) {
                 let number = name.parse::<ObjectId>().ok();
-                visit(&mut inner, number.map_or(name.as_str(), |_| field), map);
+                visit(
+                    &mut inner,
+                    number.map_or(name.as_str(), |_| field),
+                    source,
+                    map,
+                );
                 let id = number.filter(|_| KEYED.contains(&field));
                 fields.insert(id.map_or(name, |id| map(id).to_string()), inner);
             }
@@ -126,9 +139,11 @@ fn in_packed_type(text: &str, map: &mut Map<'_>) -> String {
 }
 
 /// Types, routines, collations and lesser objects have their ids in their names, and sequences stand as `'id'::regclass`.
-fn in_sql(text: &str, map: &mut Map<'_>) -> String {
+fn in_sql(text: &str, source: &Catalog, map: &mut Map<'_>) -> String {
     // The body of a routine need not be made of tokens. Then it was not bound either.
     let tokens = tokenize(text).unwrap_or_default();
+    // A column or a string may end as such a name does.
+    let kept = |name: &str| kept_id(name).filter(|id| has_kept_name(source, *id));
     let (mut out, mut copied) = (String::new(), 0);
     for (at, token) in tokens.iter().enumerate() {
         let is_relation = || {
@@ -137,9 +152,11 @@ fn in_sql(text: &str, map: &mut Map<'_>) -> String {
                     && name.text(text).eq_ignore_ascii_case("regclass"))
         };
         let id = match token.kind {
-            TokenKind::QuotedName => kept_id(token.text(text).trim_matches('"')),
+            TokenKind::QuotedName => kept(token.text(text).trim_matches('"')),
             TokenKind::String if is_relation() => user_id(token.text(text).trim_matches('\'')),
-            TokenKind::String => (token.text(text).strip_suffix("\"'")).and_then(kept_id),
+            TokenKind::String => {
+                (token.text(text).strip_prefix("'\"")).and_then(|it| kept(it.strip_suffix("\"'")?))
+            }
             _ => None,
         };
         // Each ends with the digits and quotes.
@@ -151,6 +168,14 @@ fn in_sql(text: &str, map: &mut Map<'_>) -> String {
         }
     }
     out + &text[copied..]
+}
+
+fn has_kept_name(catalog: &Catalog, id: ObjectId) -> bool {
+    catalog.routine(id).is_some()
+        || catalog.any_type(id).is_some()
+        || catalog.lesser(id).is_some()
+        || catalog.extension(id).is_some()
+        || (catalog.databases()).any(|it| it.collations.iter().any(|it| it.oid == id))
 }
 
 fn user_id(digits: &str) -> Option<ObjectId> {

@@ -143,6 +143,12 @@ impl Selection {
             Vec::from_iter(chosen.iter().filter_map(|it| catalog.descriptor(*it)));
         let mut tables = Vec::new();
         for descriptor in &mut descriptors {
+            if let Descriptor::Database(database) = descriptor {
+                database.lesser.retain(|it| {
+                    let table = it.statistics().and_then(|it| catalog.table(it.of_table));
+                    is_lasting(it.schema) && table.is_none_or(|it| is_lasting(it.schema))
+                });
+            }
             if let Descriptor::Table(table) = descriptor {
                 at_rest(table);
                 table.partition.take_if(|_| Some(table.oid) == root);
@@ -167,7 +173,7 @@ impl Selection {
         let needed = roles.iter().filter(|it| is_cluster || has_entries(it));
         let needed = Vec::from_iter(needed.cloned().map(Descriptor::Role));
         for descriptor in descriptors.iter().chain(&needed) {
-            renumbered(descriptor, &mut |id| {
+            renumbered(descriptor, &catalog, &mut |id| {
                 ids.extend(Some(id).filter(|id| *id >= FIRST_USER_OBJECT_ID));
                 id
             })?;
@@ -216,7 +222,7 @@ fn at_rest(table: &mut Table) {
     table.successor = None;
     (table.streamed.rewritten, table.streamed.replicated) = (None, None);
     if table.partitioning.is_none() {
-        table.indexes.retain(|index| index.valid || !index.ready);
+        (table.indexes).retain(|index| !index.becomes_primary && (index.valid || !index.ready));
     }
     for index in &mut table.indexes {
         if let IndexKind::Vector(vector) = &mut index.kind {

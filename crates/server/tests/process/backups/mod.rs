@@ -367,3 +367,40 @@ async fn a_table_comes_back_only_where_its_definitions_mean_what_they_did() {
     ask(&client, thrice).await;
     assert_eq!(state(&restore("again")).await, "42804");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_does_not_come_back_where_its_indexes_have_lost_their_meaning() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let node = node(folder.path(), "1");
+    let (to, client) = (url(folder.path()), node.connect().await);
+    let setup = "CREATE FUNCTION next(int) RETURNS int IMMUTABLE LANGUAGE sql RETURN $1 + 1;
+        CREATE FUNCTION twice_next(int) RETURNS int IMMUTABLE LANGUAGE sql RETURN 2 * next($1);
+        CREATE TABLE by_call (a int); CREATE INDEX ON by_call (twice_next(a));
+        CREATE FUNCTION plus(int, int) RETURNS int IMMUTABLE LANGUAGE sql RETURN $1 + $2;
+        CREATE FUNCTION minus(int, int) RETURNS int IMMUTABLE LANGUAGE sql RETURN $1 - $2;
+        CREATE OPERATOR ### (LEFTARG = int, RIGHTARG = int, FUNCTION = plus);
+        CREATE TABLE by_operator (a int); CREATE INDEX ON by_operator ((a ### 1));
+        CREATE TYPE pair AS (x int, y int); CREATE TABLE by_field (p pair); CREATE INDEX ON by_field (((p).x))";
+    ask(&client, setup).await;
+    ask(&client, &format!("BACKUP TO '{to}'")).await;
+    for (table, change) in [
+        (
+            "by_call",
+            "CREATE OR REPLACE FUNCTION next(int) RETURNS int IMMUTABLE LANGUAGE sql RETURN $1 + 100",
+        ),
+        (
+            "by_operator",
+            "DROP OPERATOR ### (int, int); CREATE OPERATOR ### (LEFTARG = int, RIGHTARG = int, FUNCTION = minus)",
+        ),
+        ("by_field", "ALTER TYPE pair RENAME ATTRIBUTE x TO z"),
+    ] {
+        let restore = format!("RESTORE TABLE {table} FROM '{to}'");
+        ask(&client, &format!("DROP TABLE {table}")).await;
+        ask(&client, &restore).await;
+        ask(&client, &format!("DROP TABLE {table}; {change}")).await;
+        assert!(
+            refusal(&client, &restore).await.starts_with("42804"),
+            "{table}"
+        );
+    }
+}

@@ -37,6 +37,20 @@ async fn a_copy_has_all_kinds_of_objects_and_outlives_its_template() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn names_and_strings_that_end_in_a_number_are_copied_as_they_are() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let node = node(folder.path(), "1");
+    let admin = node.connect().await;
+    ask(&admin, "CREATE DATABASE base").await;
+    let table = r#"CREATE TABLE t ("Order #20001" int CHECK ("Order #20001" > 0), note text DEFAULT 'see "ticket #20002"')"#;
+    ask(&connect(&node, "base").await, table).await;
+    ask(&admin, "CREATE DATABASE copy TEMPLATE base").await;
+    let copy = connect(&node, "copy").await;
+    let note = ask(&copy, "INSERT INTO t VALUES (1) RETURNING note").await;
+    assert_eq!(note, r#"see "ticket #20002""#);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn who_may_copy_drop_and_enter_a_database() {
     let folder = tempfile::tempdir().expect("a folder");
     let node = node(folder.path(), "1");
