@@ -1,4 +1,4 @@
-//! Snapshots that one transaction exports and others import.
+//! Snapshots that last: exported and imported, and beside definitions.
 
 use super::{Client, World};
 
@@ -51,5 +51,50 @@ async fn a_snapshot_is_imported_first_of_all_and_not_at_read_committed() {
     );
     assert_eq!(refusal(&mut second, &import("../x")).await, "22023");
     first.ok("COMMIT").await;
+    world.end().await;
+}
+
+#[tokio::test]
+async fn a_transaction_fails_where_a_definition_would_show_it_other_rows() {
+    let world = World::new().await;
+    let (mut reader, mut other) = world.clients().await;
+    let tables = "DROP TABLE IF EXISTS t, t1; CREATE TABLE t (a int, b int) PARTITION BY LIST (a); \
+                  CREATE TABLE t1 PARTITION OF t FOR VALUES IN (1); INSERT INTO t VALUES (1, 1)";
+    for (definition, fails) in [
+        ("ALTER TABLE t DETACH PARTITION t1", true),
+        ("DROP TABLE t1", true),
+        ("DROP TABLE t; CREATE TABLE t (b int)", true),
+        ("ALTER TABLE t DROP b; ALTER TABLE t ADD b int", true),
+        ("ALTER TABLE t ADD c int", false),
+        ("CREATE TABLE t2 PARTITION OF t FOR VALUES IN (2)", false),
+    ] {
+        other.ok(tables).await;
+        reader.ok("BEGIN ISOLATION LEVEL REPEATABLE READ").await;
+        assert_eq!(reader.ok("SELECT b FROM t").await, ["1"]);
+        other.ok(definition).await;
+        // The gateway hears of it.
+        world.client(0).await.ok("TABLE t").await;
+        match fails {
+            true => assert_eq!(reader.fails("SELECT b FROM t").await, "40001"),
+            false => assert_eq!(reader.ok("SELECT b FROM t").await, ["1"]),
+        }
+        reader.ok("ROLLBACK").await;
+    }
+    world.end().await;
+}
+
+#[tokio::test]
+async fn an_own_index_is_not_read_if_it_has_rows_that_are_newer_than_the_snapshot() {
+    let world = World::new().await;
+    let (mut builder, mut other) = world.clients().await;
+    (other.ok("CREATE TABLE t AS SELECT 1 AS k; CREATE TABLE u AS TABLE t")).await;
+    builder
+        .ok("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1")
+        .await;
+    other.ok("UPDATE t SET k = 2").await;
+    (builder.ok("CREATE INDEX ON t (k); CREATE INDEX ON u (k)")).await;
+    assert_eq!(builder.ok("SELECT k FROM u WHERE k = 1").await, ["1"]);
+    let stale = "SELECT k FROM t WHERE k = 1";
+    assert_eq!(refusal(&mut builder, stale).await, "40001");
     world.end().await;
 }

@@ -31,6 +31,49 @@ async fn what_a_writer_reads_while_it_is_read_only_is_validated() {
 }
 
 #[tokio::test]
+async fn what_any_kind_of_statement_reads_is_validated_also_if_it_fails() {
+    let failing = |sql: &str| format!("SAVEPOINT s; {sql}");
+    for (read, fails, write) in [
+        ("EXECUTE shown(total())".to_owned(), false, "DELETE FROM t"),
+        (
+            "ALTER TABLE own ADD m bigint DEFAULT total()".into(),
+            false,
+            "DELETE FROM t",
+        ),
+        (
+            failing("EXPLAIN ANALYZE SELECT 1 / (n - 1) FROM t"),
+            true,
+            "DELETE FROM t",
+        ),
+        (failing("DELETE FROM parent"), true, "DELETE FROM child"),
+        (
+            "TABLE top".into(),
+            false,
+            "CREATE TABLE leaf PARTITION OF middle DEFAULT; INSERT INTO leaf VALUES (1)",
+        ),
+    ] {
+        let (world, mut a, mut b) = two_tables().await;
+        a.ok("CREATE FUNCTION total() RETURNS bigint STABLE LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT sum(n) FROM t); END'; \
+              CREATE TABLE own AS SELECT 1 AS n; \
+              CREATE TABLE parent (id int PRIMARY KEY); CREATE TABLE child (id int REFERENCES parent); \
+              INSERT INTO parent VALUES (1); INSERT INTO child VALUES (1); \
+              CREATE TABLE top (n int) PARTITION BY LIST (n); CREATE TABLE middle PARTITION OF top DEFAULT PARTITION BY LIST (n)")
+            .await;
+        a.ok("PREPARE shown(bigint) AS SELECT $1").await;
+        a.ok(SERIALIZABLE).await;
+        assert_eq!(a.run(&read).await.is_err(), fails, "{read}");
+        if fails {
+            a.ok("ROLLBACK TO s").await;
+        }
+        b.ok(&format!("{SERIALIZABLE}; TABLE u; {write}; COMMIT"))
+            .await;
+        let end = "INSERT INTO u VALUES (1); COMMIT";
+        assert_eq!(a.fails(end).await, "40001", "{read}");
+        world.end().await;
+    }
+}
+
+#[tokio::test]
 async fn rows_that_move_to_other_keys_hide_no_write_skew() {
     for definition in ["TRUNCATE t", "ALTER TABLE t ADD PRIMARY KEY (n)"] {
         let (world, mut a, mut b) = two_tables().await;

@@ -261,7 +261,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Removes the row at `key`, which is locked.
-    pub async fn delete(&mut self, prepared: &Prepared, key: &Key, old: Row) -> Result<()> {
+    pub async fn delete(&mut self, prepared: &Prepared, key: &Key, old: &Row) -> Result<()> {
         match &prepared.routing {
             Some(routing) => Box::pin(self.delete_from_leaf(prepared, routing, key, old)).await,
             None => self.delete_stored(prepared, key, old, None).await,
@@ -273,26 +273,26 @@ impl<'a> Writer<'a> {
         &mut self,
         prepared: &Prepared,
         key: &Key,
-        old: Row,
+        old: &Row,
         moved: Option<&Row>,
     ) -> Result<()> {
         if self.has_calls_to_settle(prepared) {
-            Box::pin(self.settle_calls(prepared, Some((key, &old)), None)).await?;
+            Box::pin(self.settle_calls(prepared, Some((key, old)), None)).await?;
         }
         if prepared.table.primary_key.is_none() {
             self.ctx.row_ids.loads.forget(prepared.table.data_id);
         }
         self.txn.delete(key.clone())?;
         self.note_rows(prepared, Use::Delete, 1);
-        self.change_entries(prepared, Some((key, &old)), None)?;
+        self.change_entries(prepared, Some((key, old)), None)?;
         for index in ordered_indexes(prepared) {
-            if let Some(entry) = prepared.index_entry(index, &old, key, self.ctx)? {
-                self.delete_entry(prepared, index, entry, &old, key).await?;
+            if let Some(entry) = prepared.index_entry(index, old, key, self.ctx)? {
+                self.delete_entry(prepared, index, entry, old, key).await?;
             }
         }
-        self.change_successor(prepared, Some(&old), None)?;
+        self.change_successor(prepared, Some(old), None)?;
         if prepared.states.is_some() {
-            Box::pin(self.change_state(prepared, Some(&old), None)).await?;
+            Box::pin(self.change_state(prepared, Some(old), None)).await?;
         }
         for (number, incoming) in prepared.incoming.iter().enumerate() {
             self.pending.push_back(Pending::Parent {
@@ -305,7 +305,7 @@ impl<'a> Writer<'a> {
             });
         }
         if !self.events.is_empty() {
-            Box::pin(self.after_row(prepared, Some(&old), None)).await?;
+            Box::pin(self.after_row(prepared, Some(old), None)).await?;
         }
         self.settle_early().await
     }

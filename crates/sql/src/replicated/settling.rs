@@ -129,7 +129,7 @@ async fn write(
         .transpose()?;
     match (old, cells) {
         (None, None) => {}
-        (Some(old), None) => writer.delete(prepared, &key, old).await?,
+        (Some(old), None) => writer.delete(prepared, &key, &old).await?,
         (None, Some(cells)) => {
             let mut row = blank;
             for position in states.fill(&mut row, cells)? {

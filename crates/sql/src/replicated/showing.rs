@@ -265,10 +265,7 @@ impl Applier<'_> {
         let new = match (&old, new) {
             (Some(old), Some(new)) => Some(writer.update(prepared, &key, old, new).await?.1),
             (None, Some(new)) => Some(writer.insert(prepared, new).await?.1),
-            (Some(old), None) => writer
-                .delete(prepared, &key, old.clone())
-                .await
-                .map(|()| None)?,
+            (Some(old), None) => writer.delete(prepared, &key, old).await.map(|()| None)?,
             (None, None) => None,
         };
         for (number, outgoing) in prepared.outgoing.iter().enumerate() {

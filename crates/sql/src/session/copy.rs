@@ -323,6 +323,7 @@ impl Session {
                 .insert(&mut serving.txn, &copy.ctx, &copy.columns, rows, &defaults);
         let result = limit.run(serving.server.run(insert)).await;
         drop(serving);
+        self.note_reads(&copy.ctx)?;
         let line = copy.writer.row_in_turn.and_then(|number| lines.get(number));
         let result = result.map_err(|error| match line {
             Some(line) => error.context(place(&copy.table, *line)),

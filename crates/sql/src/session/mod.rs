@@ -31,6 +31,7 @@ mod defining;
 mod explain;
 pub(crate) mod exported;
 pub mod extended;
+mod fitting;
 mod function_call;
 mod kept;
 mod large_objects;

@@ -35,7 +35,7 @@ pub struct Prepared {
     pub declared: Vec<Option<SqlType>>,
     /// The catalog it was planned with. A statement is planned again when the catalog has changed;
     /// that takes a millisecond and disturbs nobody.
-    catalog: Arc<Catalog>,
+    pub(super) catalog: Arc<Catalog>,
     space: u64,
     /// The keys of its tables.
     spans: Box<[Span]>,

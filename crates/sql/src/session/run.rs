@@ -5,24 +5,21 @@ use super::prepared::{Plan, Prepared, columns_changed, same_columns};
 use super::retry::Place;
 use super::transaction::{Active, BlockState};
 use super::utility::is_concurrent;
-use crate::catalog::descriptor::{Descriptor, ObjectId};
-use crate::catalog::store;
 use crate::context::{ReadView, StatementContext};
 use crate::direct::DirectQuery;
 use crate::dml;
 use crate::query::AnalyzedQuery;
 use crate::response::{Response, RowSet, RowSource, RowsTag};
 use crate::rows::Outcome;
-use crate::table_codec::{table_lock_key, writer_lock_key};
+use crate::table_codec::writer_lock_key;
 use futures::future::BoxFuture;
-use parking_lot::Mutex;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::pin::pin;
 use std::sync::Arc;
 use syntax::Statement;
 use txn::ReadTime;
-use txn::kv::{LockMode, ReadScope, Span, WaitPolicy};
+use txn::kv::{ReadScope, WaitPolicy};
 use types::{Datum, Error, Result, SqlState, Timestamp};
 
 /// Times a statement is planned again because the catalog changed before it had its tables locked.
@@ -383,76 +380,6 @@ impl Session {
         keys
     }
 
-    /// Whether the snapshot holds what the plan's catalog promises: an index that was committed after it
-    /// has no entries in it. `false`: the statement has a newer snapshot now. An error if it must keep
-    /// the one it has, and a table of the plan was changed so since.
-    pub(super) async fn fits_snapshot(&mut self, prepared: &Prepared) -> Result<bool> {
-        if self.temporary.is_some() {
-            self.note_temporary_tables(prepared);
-        }
-        self.note_definitions(prepared)?;
-        let snapshot = self.active_mut()?.txn.read_timestamp()?;
-        if prepared.catalog().newest() <= snapshot {
-            return prepared.check_populated().map(|()| true);
-        }
-        if self.restart_statement().await? {
-            return Ok(false);
-        }
-        let working = self.active_mut()?.working.as_ref();
-        let own: Vec<ObjectId> =
-            working.map_or_else(Vec::new, |it| it.changes.keys().copied().collect());
-        let shards = self.instance.coordinator.shards();
-        let committed = self.instance.catalog.current();
-        for (oid, _) in prepared.tables() {
-            // What the transaction has changed itself, it sees. What others did to the table came before its lock.
-            let catalog = match own.contains(&oid) {
-                true => &*committed,
-                false => prepared.catalog(),
-            };
-            let Some(table) = catalog.table(oid) else {
-                continue;
-            };
-            // A table that was not there yet has no rows for this snapshot.
-            let before = store::read(shards, oid, snapshot).await?;
-            let Some(Descriptor::Table(before)) = before else {
-                continue;
-            };
-            let complete = before.indexes.iter().filter(|index| index.valid);
-            let known = |id: u16| complete.clone().any(|index| index.id == id);
-            // A primary key may have come without a move of the rows, and says nothing of older ones.
-            let same_rows = before.data_id == table.data_id
-                && before.primary_key.is_some() == table.primary_key.is_some();
-            let mut valid = table.indexes.iter().filter(|index| index.valid);
-            // A search itself sees to it that its snapshot has the entries of an index that a job has built.
-            let is_dated = |index: &crate::catalog::descriptor::Index| {
-                index.vector().is_some_and(|it| it.complete_since.is_some())
-            };
-            let same = same_rows && valid.all(|index| known(index.id) || is_dated(index));
-            if before.version != table.version && !same {
-                return Err(self.defined_since(&table.name));
-            }
-        }
-        prepared.check_populated().map(|()| true)
-    }
-
-    /// SERIALIZABLE validates the keys that were read, and a definition may move a table's rows or entries to others. So it counts
-    /// as read, too, unless a lock keeps it as it is until the end.
-    fn note_definitions(&mut self, prepared: &Prepared) -> Result<()> {
-        let active = self.active_mut()?;
-        if !active.txn.notes_reads() {
-            return Ok(());
-        }
-        let mut spans = Vec::new();
-        for (oid, _) in prepared.tables() {
-            if active.has_savepoints()
-                || !active.txn.holds(&table_lock_key(oid), LockMode::KeyShare)
-            {
-                spans.push(Span::of_key(&store::descriptor_key(oid)));
-            }
-        }
-        active.txn.note_reads(spans)
-    }
-
     /// A transaction is open: the block's, or one for this statement or pipeline.
     pub(super) fn ensure_active(&mut self) {
         if self.active.is_none() {
@@ -531,7 +458,12 @@ impl Session {
     }
 
     pub(super) async fn commit_writes(&mut self) -> Result<()> {
-        match self.active_mut()?.txn.is_large() {
+        let active = self.active_mut()?;
+        if let Err(error) = active.note_all_reads() {
+            self.abort();
+            return Err(error);
+        }
+        match active.txn.is_large() {
             true => Box::pin(self.commit_large()).await,
             false => self.commit_checked().await,
         }
@@ -640,10 +572,7 @@ impl Session {
         let shards = Arc::clone(self.instance.coordinator.shards());
         let active = self.active_mut()?;
         let at = active.txn.read_timestamp()?;
-        let reads = active
-            .txn
-            .notes_reads()
-            .then(|| Arc::new(Mutex::new(Vec::new())));
+        let reads = active.txn.notes_reads().then(|| active.reads_of_view());
         let guard: Option<Arc<dyn Send + Sync>> = match streams {
             true => Some(Arc::new(active.txn.hold_snapshot()?)),
             false => None,

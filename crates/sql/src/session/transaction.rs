@@ -16,10 +16,11 @@ use crate::catalog::descriptor::ObjectId;
 use crate::catalog::shared::{CatalogChange, SharedCatalog};
 use crate::dml::{ConstraintModes, DeferredChecks};
 use crate::instance::Instance;
-use std::collections::BTreeMap;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use syntax::Isolation;
-use txn::{SavepointId, Transaction};
+use txn::{SavepointId, Span, Transaction};
 use types::{Error, Result, SqlState, Timestamp};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,6 +65,10 @@ pub struct Active {
     pub(super) sagas: Option<Box<crate::sagas::Aftermath>>,
     /// A query or a change has named a temporary table: it cannot be prepared.
     pub(super) used_temporary: bool,
+    /// Above READ COMMITTED: that of its first query or change.
+    pub(super) first_catalog: Option<Arc<Catalog>>,
+    /// What its views have read and not handed over, also those of statements that have failed.
+    view_reads: Vec<Arc<Mutex<Vec<Span>>>>,
     savepoints: Vec<Savepoint>,
 }
 
@@ -73,6 +78,8 @@ pub struct Working {
     pub changes: BTreeMap<ObjectId, CatalogChange>,
     /// Of the committed catalog that the changes were put onto.
     pub version: u64,
+    /// Tables that it has given an index, and that others had not written since its snapshot.
+    pub unwritten: BTreeSet<ObjectId>,
 }
 
 impl Working {
@@ -83,6 +90,7 @@ impl Working {
         Working {
             catalog: shared.current(),
             changes: BTreeMap::new(),
+            unwritten: BTreeSet::new(),
             version,
         }
     }
@@ -144,8 +152,23 @@ impl Active {
             large_objects: Vec::new(),
             sagas: None,
             used_temporary: false,
+            first_catalog: None,
+            view_reads: Vec::new(),
             savepoints: Vec::new(),
         }
+    }
+
+    /// Where a view notes its reads, for SERIALIZABLE. What is left there at the commit is validated with the rest.
+    pub(super) fn reads_of_view(&mut self) -> Arc<Mutex<Vec<Span>>> {
+        (self.view_reads).retain(|it| Arc::strong_count(it) > 1 || !it.lock().is_empty());
+        let reads = Arc::default();
+        self.view_reads.push(Arc::clone(&reads));
+        reads
+    }
+
+    pub(super) fn note_all_reads(&mut self) -> Result<()> {
+        (self.view_reads.drain(..))
+            .try_for_each(|it| self.txn.note_reads(std::mem::take(&mut *it.lock())))
     }
 
     pub fn become_state(&mut self, next: BlockState) {

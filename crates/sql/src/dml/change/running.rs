@@ -387,11 +387,11 @@ impl Change {
             {
                 return Ok(true);
             }
+            if !plan.target.is_view {
+                writer.delete(&plan.target, key, &old).await?;
+            }
             plan.give(result, Changed::deleted(&old), joined, params, writer)
                 .await?;
-            if !plan.target.is_view {
-                writer.delete(&plan.target, key, old).await?;
-            }
             return Ok(true);
         }
         let mut new = old.clone();

@@ -10,7 +10,7 @@ use crate::dml::prepared::{Incoming, Prepared};
 use crate::dml::{MAX_RESTARTS, key_types, violations};
 use std::sync::Arc;
 use txn::LockedRow;
-use txn::kv::{Isolation, Key, LockMode};
+use txn::kv::{Isolation, Key, LockMode, Span};
 use types::routine::Event;
 use types::{Datum, Error, Result, Row};
 
@@ -54,10 +54,12 @@ impl Writer<'_> {
         match action {
             ReferentialAction::NoAction if self.has_heir(incoming, &values).await? => Ok(()),
             ReferentialAction::NoAction | ReferentialAction::Restrict => {
-                match Box::pin(self.lose_children(incoming, &values)).await? {
-                    true => Ok(()),
-                    false => Err(self.still_referenced(parent, incoming, &values)),
+                if Box::pin(self.lose_children(incoming, &values)).await? {
+                    return Ok(());
                 }
+                // The error tells of that row, and the transaction may go on from a savepoint.
+                self.txn.note_reads(vec![Span::of_key(&children[0])])?;
+                Err(self.still_referenced(parent, incoming, &values))
             }
             ReferentialAction::Cascade
             | ReferentialAction::SetNull
@@ -213,7 +215,7 @@ impl Writer<'_> {
             let old = child.codec.decode_whole_row(&value)?;
             if deletes {
                 if self.before_row(child, Some((&key, &old)), None).await? {
-                    self.delete(child, &key, old).await?;
+                    self.delete(child, &key, &old).await?;
                 }
                 continue;
             }

@@ -212,7 +212,7 @@ impl<'a> Writer<'a> {
             ));
         }
         let arrived = from.own_row(&to.parent_row(moved.clone()));
-        self.delete_stored(source, key, own_old, Some(&arrived))
+        self.delete_stored(source, key, &own_old, Some(&arrived))
             .await?;
         let (key, row) = self.insert(destination, moved).await?;
         Ok((key, to.parent_row(row)))
@@ -223,16 +223,16 @@ impl<'a> Writer<'a> {
         parent: &Prepared,
         routing: &Routing,
         key: &Key,
-        old: Row,
+        old: &Row,
     ) -> Result<()> {
         let leaf = routing.holder(key)?;
         let prepared = self.set.get(leaf.table.oid)?;
         self.enter(parent, prepared).await?;
-        self.delete_stored(prepared, key, leaf.own_row(&old), None)
+        self.delete_stored(prepared, key, &leaf.own_row(old), None)
             .await?;
         match is_own(parent, key) {
             true => Ok(()),
-            false => self.after_row(parent, Some(&old), None).await,
+            false => self.after_row(parent, Some(old), None).await,
         }
     }
 
