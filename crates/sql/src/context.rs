@@ -197,6 +197,16 @@ pub struct ExprSettings {
     pub statement_micros: i64,
 }
 
+impl ExprSettings {
+    /// Under which names mean built-in objects only.
+    pub fn without_search_path(&self) -> ExprSettings {
+        ExprSettings {
+            search_path: Arc::new([]),
+            ..self.clone()
+        }
+    }
+}
+
 /// The setting `TimeZone`.
 #[derive(Clone, Debug)]
 pub struct SessionZone {

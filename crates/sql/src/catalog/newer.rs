@@ -2,6 +2,7 @@
 
 use super::descriptor::Descriptor;
 use super::polymorphic::{Shape, shape_of};
+use super::publications::Member;
 use super::routines::pseudo;
 use types::SqlType;
 use types::packed::cube::CUBE;
@@ -34,6 +35,13 @@ impl Descriptor {
                 if (database.extensions.installed.iter()).any(|it| it.name == CUBE.name) =>
             {
                 Some("the extension cube")
+            }
+            Descriptor::Database(database)
+                if (database.publications.iter()).any(|it| {
+                    it.comment.is_some() || it.members.iter().any(Member::is_partial)
+                }) =>
+            {
+                Some("a row filter, column list or comment of a publication")
             }
             Descriptor::Database(database) if database.refuses_connections => {
                 Some("ALLOW_CONNECTIONS false")

@@ -3,6 +3,9 @@
 use super::Catalog;
 use super::descriptor::{IndexKey, ObjectId, Table};
 use serde::{Deserialize, Serialize};
+use sqlparser::ast::{Expr, Ident};
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use types::{Error, Result, SqlState};
 
@@ -18,14 +21,30 @@ pub struct Publication {
     pub actions: Actions,
     /// Changes of partitions are shown as those of the topmost table above them that is published.
     pub via_root: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comment: Option<String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     /// Of its row in `pg_publication_rel` or `pg_publication_namespace`.
     pub oid: ObjectId,
     /// The table or the schema.
     pub object: ObjectId,
+    /// The positions of the table's columns that are sent, ascending. Empty: it has no column list.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub columns: Vec<usize>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub filter: Option<RowFilter>,
+}
+
+/// The condition under which a row is sent. It has nothing that a user made but the columns of its table.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RowFilter {
+    /// With the names that the columns had when it was written.
+    pub condition: String,
+    /// Their positions, and those names.
+    pub named: Vec<(usize, String)>,
 }
 
 /// The kinds of changes that are sent.
@@ -110,7 +129,50 @@ impl ReplicaIdentity {
     }
 }
 
+impl Member {
+    /// Whether it leaves out some columns or rows.
+    pub fn is_partial(&self) -> bool {
+        !self.columns.is_empty() || self.filter.is_some()
+    }
+
+    /// The positions of the columns in its list and in its filter.
+    pub fn columns_used(&self) -> BTreeSet<usize> {
+        let named = self.filter.iter().flat_map(|it| &it.named);
+        named
+            .map(|(at, _)| at)
+            .chain(&self.columns)
+            .copied()
+            .collect()
+    }
+}
+
+impl RowFilter {
+    /// With the names that the columns have now.
+    pub fn condition_on(&self, table: &Table) -> Result<Expr> {
+        let mut condition = syntax::expression(&self.condition)?;
+        let _ = syntax::walk::expressions_mut(&mut condition, |part| {
+            if let Expr::Identifier(name) = part
+                && let Some((at, _)) = self
+                    .named
+                    .iter()
+                    .find(|(_, own)| *own == syntax::folded(name))
+                && let Some(column) = table.columns.get(*at)
+            {
+                *name = Ident::with_quote('"', &column.name);
+            }
+            ControlFlow::<()>::Continue(())
+        });
+        Ok(condition)
+    }
+}
+
 impl Publication {
+    /// What it says of the columns and rows of a table as which changes are shown. `None`: nothing, or it has the whole schema too.
+    pub fn part_of(&self, shown: &Table) -> Option<&Member> {
+        let member = self.members.iter().find(|it| it.object == shown.oid);
+        member.filter(|_| !self.names(shown.schema))
+    }
+
     pub fn names(&self, object: ObjectId) -> bool {
         self.members.iter().any(|member| member.object == object)
     }

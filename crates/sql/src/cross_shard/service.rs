@@ -123,28 +123,39 @@ impl Instance {
     }
 
     fn slice_context(&self, settings: Settings, cancel: CancelToken) -> StatementContext {
+        // No function of a fragment looks at the names or the role, which has no rights.
+        let own = Arc::new(ExprSettings {
+            region: None,
+            time_zone: settings.time_zone.as_str().into(),
+            style: settings.style,
+            user: "".into(),
+            session_user: "".into(),
+            authority: Authority {
+                role: 0,
+                database: 0,
+                row_security: true,
+            },
+            database: "".into(),
+            search_path: Arc::new([]),
+            application_name: "".into(),
+            backend_pid: 0,
+            executor: Default::default(),
+            transaction_micros: settings.transaction_micros,
+            statement_micros: settings.statement_micros,
+        });
+        self.context_without_session(own, Timestamp(settings.at), cancel)
+    }
+
+    /// For expressions that call no function of a session.
+    pub(crate) fn context_without_session(
+        &self,
+        settings: Arc<ExprSettings>,
+        at: Timestamp,
+        cancel: CancelToken,
+    ) -> StatementContext {
         StatementContext {
-            view: ReadView::committed(self.coordinator.shards().clone(), Timestamp(settings.at)),
-            // No function of a fragment looks at the names or the role, which has no rights.
-            settings: Arc::new(ExprSettings {
-                region: None,
-                time_zone: settings.time_zone.as_str().into(),
-                style: settings.style,
-                user: "".into(),
-                session_user: "".into(),
-                authority: Authority {
-                    role: 0,
-                    database: 0,
-                    row_security: true,
-                },
-                database: "".into(),
-                search_path: Arc::new([]),
-                application_name: "".into(),
-                backend_pid: 0,
-                executor: Default::default(),
-                transaction_micros: settings.transaction_micros,
-                statement_micros: settings.statement_micros,
-            }),
+            view: ReadView::committed(self.coordinator.shards().clone(), at),
+            settings,
             session: Arc::new(SessionContext {
                 catalog: self.catalog.current(),
                 cancel,

@@ -160,6 +160,7 @@ async fn set_data_type(
             view.name, old.name
         )));
     }
+    super::publication::parts::refuse_new_type(d.catalog, table, position)?;
     let mut changed = (**table).clone();
     let column = &mut changed.columns[position];
     column.sql_type = sql_type.clone();

@@ -44,6 +44,8 @@ pub(crate) struct Footprint {
 enum Part {
     /// Of anything that has an object id.
     Reference(ObjectId),
+    /// The same, and of a table these columns.
+    Columns(ObjectId, BTreeSet<usize>),
     /// With the relations that it names. All else stands in it with its object id.
     Text(String, Vec<ObjectId>),
     /// The same of a rule or a policy, which may have the names of types and routines.
@@ -164,7 +166,7 @@ fn new_needs(
     let mut ids = BTreeSet::new();
     for part in parts_in(now).difference(&parts_in(before)) {
         let (text, relations) = match part {
-            Part::Reference(id) => {
+            Part::Reference(id) | Part::Columns(id, _) => {
                 ids.insert(*id);
                 continue;
             }
@@ -276,7 +278,7 @@ fn parts(mut descriptor: Descriptor) -> BTreeSet<Part> {
             found.refer(database.collations.iter().map(|it| it.schema));
             found.refer(database.extensions.installed.iter().map(|it| it.schema));
             let members = database.publications.iter().flat_map(|it| &it.members);
-            found.refer(members.map(|it| it.object));
+            (found.0).extend(members.map(|it| Part::Columns(it.object, it.columns_used())));
         }
         Descriptor::Role(_) | Descriptor::Schema(_) => {}
     }

@@ -33,6 +33,7 @@ pub(super) async fn drop_column(
         return Ok(());
     };
     let what = format!("column {name} of table {}", table.name);
+    super::publication::parts::drop_column(d, &table, position, &what, cascade).await?;
     let mut plan = super::drop::Plan::default();
     plan.lesser
         .extend(super::lesser::statistics::of_column(d, &table, position));

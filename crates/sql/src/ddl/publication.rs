@@ -1,5 +1,7 @@
 //! CREATE, ALTER and DROP PUBLICATION: changes of a list in the database's descriptor. And REPLICA IDENTITY.
 
+pub(super) mod parts;
+
 use super::DdlContext;
 use super::names::{ident, object_name};
 use crate::access::{Privileges, denied};
@@ -39,6 +41,7 @@ pub(super) async fn execute(
                 members: Vec::new(),
                 actions: Actions::ALL,
                 via_root: false,
+                comment: None,
             };
             set_options(&mut made, options)?;
             add(d, &mut made, members).await?;
@@ -50,7 +53,10 @@ pub(super) async fn execute(
             for publication in all.iter_mut().filter(|it| it.oid == oid) {
                 alter(d, publication, change).await?;
             }
-            "ALTER PUBLICATION"
+            match change {
+                PublicationChange::Comment(_) => "COMMENT",
+                _ => "ALTER PUBLICATION",
+            }
         }
         PublicationStatement::Drop { names, if_exists } => {
             for name in names {
@@ -169,7 +175,13 @@ async fn alter(
         .members
         .retain(|it| d.catalog.table(it.object).is_some() || d.catalog.schema(it.object).is_some());
     match change {
-        PublicationChange::Options(options) => set_options(publication, options)?,
+        PublicationChange::Options(options) => {
+            set_options(publication, options)?;
+            parts::check_options(d.catalog, publication)?;
+        }
+        PublicationChange::Comment(comment) => {
+            publication.comment = comment.clone().filter(|text| !text.is_empty());
+        }
         PublicationChange::Rename(name) => {
             d.rights().require_on(d.database, Privileges::CREATE)?;
             publication.name = free_name(d, ident(name))?;
@@ -208,6 +220,7 @@ async fn alter(
         PublicationChange::Drop(members) => {
             for member in members {
                 let (object, shown) = resolve(d, member)?;
+                parts::refuse_in_drop(member)?;
                 if !publication.names(object) {
                     return Err(Error::new(
                         SqlState::UNDEFINED_OBJECT,
@@ -243,9 +256,21 @@ async fn add(
                 ),
             ));
         }
-        if !publication.names(object) {
-            let oid = d.ids.object_id().await?;
-            publication.members.push(Member { oid, object });
+        let mut new = Member {
+            oid: d.ids.object_id().await?,
+            object,
+            columns: Vec::new(),
+            filter: None,
+        };
+        if let said::Member::Table {
+            columns, filter, ..
+        } = member
+        {
+            let table = d.hold_table(object).await?;
+            parts::define(d, &table, &mut new, columns, filter.as_deref())?;
+        }
+        if parts::admits(d.catalog, publication, &before, &new)? {
+            publication.members.push(new);
         }
     }
     Ok(())
@@ -254,7 +279,7 @@ async fn add(
 /// The object id, and what messages call it.
 fn resolve(d: &DdlContext<'_>, member: &said::Member) -> Result<(ObjectId, String)> {
     let name = match member {
-        said::Member::Table(name) => return resolve_table(d, name),
+        said::Member::Table { name, .. } => return resolve_table(d, name),
         said::Member::Schema(Some(name)) => ident(name),
         said::Member::Schema(None) => {
             let mut path = d.statement.settings.search_path.iter();

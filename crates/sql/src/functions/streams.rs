@@ -102,9 +102,16 @@ fn of_catalog(d: &mut Definitions<'_>) {
             let (catalog, database, columns) = (&ctx.catalog, database(ctx), published());
             let publication = catalog.publication(database, text(args, 0)?)?;
             let tables = views::published_tables(catalog, database, publication).into_iter();
-            let rows =
-                tables.map(|it| columns.record(vec![Datum::Oid(it.oid), Datum::Null, Datum::Null]));
-            Ok(array(SqlType::Composite(published()), rows.collect()))
+            let rows = tables.map(|table| {
+                let part = publication.part_of(table);
+                let (list, filter) = (
+                    views::column_numbers(part),
+                    views::filter_text(part, table)?,
+                );
+                Ok(columns.record(vec![Datum::Oid(table.oid), list, filter]))
+            });
+            let rows = rows.collect::<Result<_>>()?;
+            Ok(array(SqlType::Composite(published()), rows))
         },
     );
 }
@@ -168,7 +175,7 @@ fn slot_at(position: &str) -> CompositeType {
     ])
 }
 
-/// The columns of `pg_get_publication_tables`. There are no column lists and row filters.
+/// The columns of `pg_get_publication_tables`.
 fn published() -> CompositeType {
     CompositeType::anonymous(vec![
         ("relid".into(), SqlType::Oid),

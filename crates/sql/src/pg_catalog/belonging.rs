@@ -17,7 +17,7 @@ use crate::context::StatementContext;
 use std::collections::BTreeSet;
 use types::Result;
 
-const PG_PUBLICATION: u32 = 6104;
+pub(crate) const PG_PUBLICATION: u32 = 6104;
 const PG_PUBLICATION_REL: u32 = 6106;
 const PG_PUBLICATION_NAMESPACE: u32 = 6237;
 
@@ -71,6 +71,12 @@ pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Resu
             };
             rows.on((class, member.oid), (PG_PUBLICATION, publication.oid), 'a')?;
             rows.on((class, member.oid), (of, member.object), 'a')?;
+            rows.on_columns(
+                (class, member.oid),
+                member.object,
+                &member.columns_used(),
+                'n',
+            )?;
         }
     }
     Ok(())

@@ -94,6 +94,9 @@ pub fn pg_description(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     for schema in ctx.catalog.schemas(database) {
         add(schema.oid, PG_NAMESPACE, 0, &schema.comment)?;
     }
+    for own in ctx.catalog.publications(database) {
+        add(own.oid, super::belonging::PG_PUBLICATION, 0, &own.comment)?;
+    }
     for collation in ctx.catalog.collations(database) {
         add(
             collation.oid,

@@ -2,7 +2,7 @@
 
 pub(crate) mod activity;
 pub(crate) mod attributes;
-mod belonging;
+pub(crate) mod belonging;
 pub(crate) mod collations;
 mod constraints;
 pub mod definitions;

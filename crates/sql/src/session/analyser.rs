@@ -28,10 +28,14 @@ pub(super) struct SessionAnalyser {
 
 impl Session {
     pub(super) fn analyser(&self) -> SessionAnalyser {
+        self.analyser_with(Arc::clone(&self.expr_settings))
+    }
+
+    pub(super) fn analyser_with(&self, settings: Arc<ExprSettings>) -> SessionAnalyser {
         SessionAnalyser {
             instance: Arc::clone(&self.instance),
             database: self.database_oid,
-            settings: Arc::clone(&self.expr_settings),
+            settings,
         }
     }
 }

@@ -3,8 +3,10 @@
 use super::Session;
 use super::transaction::BlockState;
 use super::utility::{rows, text_columns};
+use crate::cancel::CancelToken;
 use crate::pg_catalog::value::{optional_text, text};
 use crate::response::{Response, RowsTag, TransactionStatus};
+use crate::streams::Evaluator;
 use crate::streams::slots::{self, Slots};
 use crate::streams::{ChangeStream, present};
 use futures::future::{Either, select};
@@ -165,7 +167,17 @@ impl Session {
             )
             .hint("SET client_encoding = 'UTF8'."));
         }
-        let stream = ChangeStream::open(slots, start, Arc::clone(self.format_context())).await?;
+        let settings = Arc::new(self.expr_settings.without_search_path());
+        let evaluator = Evaluator {
+            analyser: Box::new(self.analyser_with(Arc::clone(&settings))),
+            context: (self.instance).context_without_session(
+                settings,
+                Timestamp::ZERO,
+                CancelToken::default(),
+            ),
+        };
+        let style = Arc::clone(self.format_context());
+        let stream = ChangeStream::open(slots, start, style, evaluator).await?;
         Ok(Replicated::Stream(Box::new(stream)))
     }
 }

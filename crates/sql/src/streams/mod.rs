@@ -24,6 +24,7 @@
 pub(crate) mod changes;
 mod definitions;
 mod feed;
+mod filter;
 mod sender;
 pub(crate) mod slots;
 mod source;
@@ -32,9 +33,10 @@ pub(crate) mod views;
 mod window;
 
 pub use feed::Feed;
+pub(crate) use filter::Evaluator;
 pub use logical::Messages;
 pub use sender::ChangeStream;
-pub use source::{Selection, Source};
+pub use source::{Published, Selection, Source};
 pub use window::Event;
 
 use crate::catalog::publications::RowsDigest;

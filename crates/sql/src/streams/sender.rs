@@ -4,7 +4,7 @@
 //! reply: `pg_recvlogical` goes on from the position that it last reported, so it writes nothing twice after it has lost its node.
 
 use super::slots::{Slots, require_history};
-use super::{Event, Feed, Selection, present};
+use super::{Evaluator, Event, Feed, Published, Selection, present};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use logical::{Encoder, Feedback, Format, Messages, Plugin, StartReplication, position};
@@ -62,12 +62,13 @@ impl ChangeStream {
         slots: Slots,
         start: &StartReplication,
         style: Arc<FormatContext>,
+        evaluator: Evaluator,
     ) -> Result<ChangeStream> {
         let slot = slots.take(&start.slot).await?;
         let saved = Timestamp(slot.confirmed);
         let opened = async {
             let format = Plugin::named(&slot.plugin)?.format(&start.options)?;
-            Producer::open(slots.clone(), start, saved, format, style).await
+            Producer::open(slots.clone(), start, saved, format, style, evaluator).await
         };
         let producer = match opened.await {
             Ok(producer) => producer,
@@ -142,6 +143,7 @@ impl Producer {
         saved: Timestamp,
         format: Format,
         style: Arc<FormatContext>,
+        evaluator: Evaluator,
     ) -> Result<Producer> {
         let instance = Arc::clone(&slots.instance);
         // Also where the client names a later position: a slot that is lost has not kept the rows of truncated tables.
@@ -161,7 +163,10 @@ impl Producer {
         }
         let (selection, publications) = match &format {
             Format::Pgoutput { publications, .. } => (
-                Selection::Publications(publications.clone()),
+                Selection::Publications(Published {
+                    names: publications.clone(),
+                    evaluator: Arc::new(evaluator),
+                }),
                 publications.clone(),
             ),
             Format::TestDecoding { .. } => (Selection::Database, Vec::new()),

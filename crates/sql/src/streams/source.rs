@@ -1,26 +1,43 @@
 //! Which tables a stream follows, and how it reads their rows.
 
+use super::filter::{Evaluator, Filters, Wishes};
 use super::swaps::UniqueColumns;
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{Column, FIRST_USER_OBJECT_ID, ObjectId, Table};
-use crate::catalog::publications::Actions;
+use crate::catalog::publications::{Actions, Member, Publication};
 use crate::ddl::quote_ident;
 use crate::pg_catalog::relations::schema_name;
 use crate::table_codec::TableCodec;
 use logical::{Relation, UserType};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use types::{Result, Row};
+use types::{Error, Result, Row, SqlState};
 
 /// What a stream is about.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub enum Selection {
-    /// The tables of these publications, as they were at each moment; without generated columns, as in PostgreSQL.
-    Publications(Vec<String>),
+    /// The tables of some publications, as they were at each moment.
+    Publications(Published),
     /// All tables that could be published.
     Database,
     /// One table, with its partitions.
     Table(ObjectId),
+}
+
+#[derive(Clone)]
+pub struct Published {
+    pub(super) names: Vec<String>,
+    pub(super) evaluator: Arc<Evaluator>,
+}
+
+/// A table with rows, and what is wanted of it.
+struct Wanted {
+    leaf: Arc<Table>,
+    /// The table as which it is shown, and the positions there of the columns that are sent.
+    shown: Arc<Table>,
+    columns: Vec<usize>,
+    actions: Actions,
+    wishes: Wishes,
 }
 
 /// A table with rows, under one of its definitions.
@@ -31,7 +48,8 @@ pub struct Source {
     pub actions: Actions,
     /// Empty unless its updates may be told as deletions and insertions: see [`super::swaps`].
     pub(super) uniques: Vec<UniqueColumns>,
-    shown: Arc<Table>,
+    pub(super) filters: Option<Filters>,
+    wanted: Wanted,
     /// Where its rows have the relation's columns.
     positions: Vec<usize>,
 }
@@ -58,69 +76,125 @@ impl Selection {
         database: ObjectId,
         before: &Sources,
     ) -> Result<Sources> {
-        let is_published = matches!(self, Selection::Publications(_));
         let mut sources = Sources::new();
-        for (leaf, shown, actions) in self.tables(catalog, database) {
+        for wanted in self.tables(catalog, database)? {
+            let Wanted {
+                leaf,
+                shown,
+                columns,
+                actions,
+                wishes,
+            } = &wanted;
             let kept = before.get(&leaf.oid).filter(|it| {
-                Arc::ptr_eq(it.table(), &leaf)
-                    && Arc::ptr_eq(&it.shown, &shown)
-                    && it.actions == actions
+                let old = &it.wanted;
+                Arc::ptr_eq(&old.leaf, leaf)
+                    && Arc::ptr_eq(&old.shown, shown)
+                    && (&old.columns, &old.actions, &old.wishes) == (columns, actions, wishes)
                     && *it.relation.schema == *schema_name(catalog, shown.schema)
             });
             if let Some(kept) = kept {
                 sources.insert(leaf.oid, Arc::clone(kept));
                 continue;
             }
-            let columns = shown.live_columns();
-            let columns = columns.filter(|(_, it)| !is_published || it.generated.is_none());
-            let columns: Vec<usize> = columns.map(|(position, _)| position).collect();
+            let (mut uniques, mut filters) = (Vec::new(), None);
+            if let Selection::Publications(published) = self {
+                filters = Filters::new(&published.evaluator, catalog, (leaf, shown), wishes)?;
+                if actions.delete && actions.insert {
+                    uniques = UniqueColumns::of(leaf)?;
+                }
+            }
             let source = Source {
-                relation: Arc::new(relation(catalog, &shown, &columns)),
-                positions: leaf.positions_of(&shown, &columns),
-                codec: TableCodec::new(Arc::clone(&leaf))?,
-                uniques: match is_published && actions.delete && actions.insert {
-                    true => UniqueColumns::of(&leaf)?,
-                    false => Vec::new(),
-                },
-                actions,
-                shown,
+                relation: Arc::new(relation(catalog, shown, columns)),
+                positions: leaf.positions_of(shown, columns),
+                codec: TableCodec::new(Arc::clone(leaf))?,
+                uniques,
+                filters,
+                actions: *actions,
+                wanted,
             };
-            sources.insert(leaf.oid, Arc::new(source));
+            sources.insert(source.table().oid, Arc::new(source));
         }
         Ok(sources)
     }
 
-    /// Tables with rows, each with the table as which it is shown.
-    fn tables(
-        &self,
-        catalog: &Catalog,
-        database: ObjectId,
-    ) -> Vec<(Arc<Table>, Arc<Table>, Actions)> {
-        let itself = |leaf: &Arc<Table>| (Arc::clone(leaf), Arc::clone(leaf), Actions::ALL);
+    fn tables(&self, catalog: &Catalog, database: ObjectId) -> Result<Vec<Wanted>> {
+        let whole = |leaf: &Arc<Table>| Wanted {
+            leaf: Arc::clone(leaf),
+            shown: Arc::clone(leaf),
+            columns: leaf.live_columns().map(|(at, _)| at).collect(),
+            actions: Actions::ALL,
+            wishes: Vec::new(),
+        };
         let names = match self {
-            Selection::Database => return catalog.logged_leaves(database).map(itself).collect(),
+            Selection::Database => return Ok(catalog.logged_leaves(database).map(whole).collect()),
             Selection::Table(oid) => {
                 let leaves = catalog.table(*oid).map(|table| catalog.leaves(table));
-                return leaves.iter().flatten().map(itself).collect();
+                return Ok(leaves.iter().flatten().map(whole).collect());
             }
-            Selection::Publications(names) => names,
+            Selection::Publications(published) => &published.names,
         };
         let all = catalog.publications(database).iter();
         let publications: Vec<_> = all.filter(|it| names.contains(&it.name)).collect();
-        let published = catalog.logged_leaves(database).filter_map(|leaf| {
-            let ways = publications.iter();
-            let ways = ways.filter_map(|it| Some((it.shown_as(catalog, leaf)?, it.actions)));
-            let actions = ways.clone().map(|(_, it)| it).reduce(Actions::or)?;
-            let (topmost, _) = ways.min_by_key(|(it, _)| catalog.with_ancestors(it).count())?;
-            Some((Arc::clone(leaf), Arc::clone(topmost), actions))
-        });
-        published.collect()
+        let leaves = catalog.logged_leaves(database);
+        let wanted = leaves.filter_map(|leaf| published(catalog, &publications, leaf).transpose());
+        wanted.collect()
     }
 }
 
-/// A table without a replica identity is shown as if that were FULL: its old rows are known all the same.
+/// The positions of the columns that a publication sends. Generated ones are not among them, as in PostgreSQL.
+pub(super) fn sent_columns(part: Option<&Member>, table: &Table) -> Vec<usize> {
+    if let Some(listed) = part.filter(|it| !it.columns.is_empty()) {
+        return listed.columns.clone();
+    }
+    let columns = table.live_columns();
+    let stored = columns.filter(|(_, it)| it.generated.is_none());
+    stored.map(|(at, _)| at).collect()
+}
+
+/// Columns and rows are chosen by those of the publications that show a partition as the topmost table.
+fn published(
+    catalog: &Catalog,
+    publications: &[&Publication],
+    leaf: &Arc<Table>,
+) -> Result<Option<Wanted>> {
+    let ways = publications.iter();
+    let ways = ways.filter_map(|it| Some((it.shown_as(catalog, leaf)?, *it)));
+    let topmost = (ways.clone()).min_by_key(|(it, _)| catalog.with_ancestors(it).count());
+    let Some((shown, first)) = topmost else {
+        return Ok(None);
+    };
+    let columns = sent_columns(first.part_of(shown), shown);
+    let (mut actions, mut wishes) = (Actions::default(), Wishes::new());
+    for (table, publication) in ways {
+        actions = actions.or(publication.actions);
+        if table.oid != shown.oid {
+            continue;
+        }
+        let part = publication.part_of(shown);
+        if sent_columns(part, shown) != columns {
+            let message = format!(
+                "cannot use different column lists for table \"{}.{}\" in different publications",
+                schema_name(catalog, shown.schema),
+                shown.name
+            );
+            return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        wishes.push((publication.actions, part.and_then(|it| it.filter.clone())));
+    }
+    Ok(Some(Wanted {
+        leaf: Arc::clone(leaf),
+        shown: Arc::clone(shown),
+        columns,
+        actions,
+        wishes,
+    }))
+}
+
+/// A table without a replica identity is shown as if that were FULL: its old rows are known all the same. So is one whose
+/// identity has a column that is not sent.
 fn relation(catalog: &Catalog, table: &Table, positions: &[usize]) -> Relation {
     let keys = table.identity_index().map(|(_, keys)| keys);
+    let keys = keys.filter(|keys| keys.iter().all(|key| positions.contains(key)));
     let columns = positions.iter().map(|position| {
         let column = &table.columns[*position];
         logical::Column {

@@ -1,14 +1,15 @@
 //! `pg_publication` and its kin, and `pg_replication_slots`.
 
 use super::slots;
+use super::source::sent_columns;
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{ObjectId, Table};
-use crate::catalog::publications::Publication;
+use crate::catalog::publications::{Member, Publication};
 use crate::context::StatementContext;
-use crate::pg_catalog::VirtualTable;
 use crate::pg_catalog::definitions::RowBuilder;
 use crate::pg_catalog::relations::{database, schema_name};
-use crate::pg_catalog::value::{array, bool, oid, optional_text, text};
+use crate::pg_catalog::value::{array, bool, int2_vector, oid, optional_text, text};
+use crate::pg_catalog::{VirtualTable, expression_text};
 use logical::position;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,14 +35,33 @@ pub(crate) fn pg_publication(ctx: &StatementContext) -> Result<Vec<Row>> {
 }
 
 pub(crate) fn pg_publication_rel(ctx: &StatementContext) -> Result<Vec<Row>> {
-    let is_table = |object| ctx.catalog.table(object).is_some();
-    members(ctx, "pg_publication_rel", ["prpubid", "prrelid"], is_table)
+    let mut out = RowBuilder::new("pg_catalog", "pg_publication_rel")?;
+    for (publication, member) in members(ctx) {
+        if let Some(table) = ctx.catalog.table(member.object) {
+            out.push(&[
+                ("oid", oid(member.oid)),
+                ("prpubid", oid(publication.oid)),
+                ("prrelid", oid(table.oid)),
+                ("prqual", filter_text(Some(member), table)?),
+                ("prattrs", column_numbers(Some(member))),
+            ])?;
+        }
+    }
+    Ok(out.rows)
 }
 
 pub(crate) fn pg_publication_namespace(ctx: &StatementContext) -> Result<Vec<Row>> {
-    let is_schema = |object| ctx.catalog.schema(object).is_some();
-    let columns = ["pnpubid", "pnnspid"];
-    members(ctx, "pg_publication_namespace", columns, is_schema)
+    let mut out = RowBuilder::new("pg_catalog", "pg_publication_namespace")?;
+    for (publication, member) in members(ctx) {
+        if ctx.catalog.schema(member.object).is_some() {
+            out.push(&[
+                ("oid", oid(member.oid)),
+                ("pnpubid", oid(publication.oid)),
+                ("pnnspid", oid(member.object)),
+            ])?;
+        }
+    }
+    Ok(out.rows)
 }
 
 pub(crate) fn pg_publication_tables(ctx: &StatementContext) -> Result<Vec<Row>> {
@@ -49,12 +69,15 @@ pub(crate) fn pg_publication_tables(ctx: &StatementContext) -> Result<Vec<Row>> 
     let database = database(ctx);
     for publication in ctx.catalog.publications(database) {
         for table in published_tables(&ctx.catalog, database, publication) {
-            let columns = table.live_columns().map(|(_, column)| text(&column.name));
+            let part = publication.part_of(table);
+            let columns = sent_columns(part, table).into_iter();
+            let columns = columns.map(|at| text(&table.columns[at].name));
             out.push(&[
                 ("pubname", text(&publication.name)),
                 ("schemaname", text(&schema_name(&ctx.catalog, table.schema))),
                 ("tablename", text(&table.name)),
                 ("attnames", array(SqlType::Name, columns.collect())),
+                ("rowfilter", filter_text(part, table)?),
             ])?;
         }
     }
@@ -118,22 +141,24 @@ async fn replication_slots(ctx: &StatementContext) -> Result<Vec<Row>> {
     Ok(out.rows)
 }
 
-/// `columns`: those for the publication and for the member.
-fn members(
-    ctx: &StatementContext,
-    name: &str,
-    columns: [&str; 2],
-    fits: impl Fn(ObjectId) -> bool,
-) -> Result<Vec<Row>> {
-    let mut out = RowBuilder::new("pg_catalog", name)?;
-    for publication in ctx.catalog.publications(database(ctx)) {
-        for member in publication.members.iter().filter(|it| fits(it.object)) {
-            out.push(&[
-                ("oid", oid(member.oid)),
-                (columns[0], oid(publication.oid)),
-                (columns[1], oid(member.object)),
-            ])?;
-        }
-    }
-    Ok(out.rows)
+/// As `pg_get_expr` shows it.
+pub(crate) fn filter_text(part: Option<&Member>, table: &Table) -> Result<Datum> {
+    let Some(filter) = part.and_then(|it| it.filter.as_ref()) else {
+        return Ok(Datum::Null);
+    };
+    let condition = filter.condition_on(table)?.to_string();
+    Ok(text(&expression_text::shown(&condition, Some(table))))
+}
+
+/// Of the column list.
+pub(crate) fn column_numbers(part: Option<&Member>) -> Datum {
+    let listed = part.filter(|it| !it.columns.is_empty());
+    listed.map_or(Datum::Null, |it| {
+        int2_vector(it.columns.iter().map(|at| *at as i16 + 1).collect())
+    })
+}
+
+fn members(ctx: &StatementContext) -> impl Iterator<Item = (&Publication, &Member)> {
+    let all = ctx.catalog.publications(database(ctx)).iter();
+    all.flat_map(|own| own.members.iter().map(move |it| (own, it)))
 }

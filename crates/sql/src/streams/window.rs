@@ -213,17 +213,26 @@ impl Window {
     }
 
     /// `number`: of the change's stretch.
-    fn add_to(&mut self, number: usize, change: KeyChange, swaps: &mut Swaps) -> Result<()> {
+    fn add_to(&mut self, number: usize, mut change: KeyChange, swaps: &mut Swaps) -> Result<()> {
         let source = &self.outline.stretches[number].source;
         let (oid, actions) = (source.table().oid, source.actions);
-        let (kind, rank, is_wanted) = match (&change.before, &change.after) {
-            (_, None) => (DELETE, !oid, actions.delete),
-            (Some(_), _) => (UPDATE, oid, actions.update),
-            (None, _) => (INSERT, oid, actions.insert),
+        let is_wanted = match (&change.before, &change.after) {
+            (_, None) => actions.delete,
+            (Some(_), _) => actions.update,
+            (None, _) => actions.insert,
         };
         if !is_wanted {
             return Ok(());
         }
+        if let Some(filters) = &source.filters {
+            filters.apply(&source.codec, &mut change)?;
+        }
+        let (kind, rank) = match (&change.before, &change.after) {
+            (None, None) => return Ok(()),
+            (Some(_), None) => (DELETE, !oid),
+            (Some(_), Some(_)) => (UPDATE, oid),
+            (None, Some(_)) => (INSERT, oid),
+        };
         self.count += 1;
         let (at, count) = (change.at.0.to_be_bytes(), self.count.to_be_bytes());
         let [before, after] = [change.before, change.after].map(Option::unwrap_or_default);

@@ -25,7 +25,6 @@ const KINDS: &[(&str, Verbs)] = &[
     ("operator class", CREATE | ALTER | DROP | COMMENT),
     ("operator family", CREATE | ALTER | DROP | COMMENT),
     ("procedural language", DROP | COMMENT),
-    ("publication", COMMENT),
     ("server", CREATE | ALTER | DROP | COMMENT),
     ("subscription", CREATE | ALTER | DROP | COMMENT),
     ("system", ALTER),

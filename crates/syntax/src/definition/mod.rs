@@ -272,6 +272,9 @@ impl Parser<'_> {
         if self.eat(K::Collation) {
             return self.comment_on_collation();
         }
+        if self.eat(K::Publication) {
+            return self.comment_on_publication();
+        }
         if self.eat(K::Policy) {
             return self.comment_on_policy();
         }

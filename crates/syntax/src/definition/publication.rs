@@ -5,8 +5,8 @@ use crate::keywords::Keyword as K;
 use crate::lexer::Symbol;
 use crate::parser::Parser;
 use crate::statement::Statement;
-use sqlparser::ast::{Ident, ObjectName, Owner, SqlOption};
-use types::{Error, Result};
+use sqlparser::ast::{Expr, Ident, ObjectName, Owner, SqlOption};
+use types::Result;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum PublicationStatement {
@@ -29,7 +29,12 @@ pub enum PublicationStatement {
 /// What a publication is for.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Member {
-    Table(ObjectName),
+    Table {
+        name: ObjectName,
+        /// Empty: no list.
+        columns: Vec<Ident>,
+        filter: Option<Box<Expr>>,
+    },
     /// TABLES IN SCHEMA; `None`: CURRENT_SCHEMA.
     Schema(Option<Ident>),
 }
@@ -42,6 +47,7 @@ pub enum PublicationChange {
     Options(Vec<SqlOption>),
     Owner(Owner),
     Rename(Ident),
+    Comment(Option<String>),
 }
 
 impl From<PublicationStatement> for Statement {
@@ -94,6 +100,13 @@ impl Parser<'_> {
         Ok(PublicationStatement::Alter { name, change }.into())
     }
 
+    /// After COMMENT ON PUBLICATION.
+    pub(super) fn comment_on_publication(&mut self) -> Result<Statement> {
+        let name = self.column_id()?;
+        let change = PublicationChange::Comment(self.comment_text()?);
+        Ok(PublicationStatement::Alter { name, change }.into())
+    }
+
     /// After DROP.
     pub(super) fn drop_publication(&mut self) -> Result<Statement> {
         self.expect(K::Publication)?;
@@ -123,12 +136,20 @@ impl Parser<'_> {
 
     fn published_table(&mut self) -> Result<Member> {
         let name = self.relation()?;
-        if self.at(Symbol::LeftParen) {
-            return Err(Error::unsupported("a column list in a publication"));
+        let columns = match self.at(Symbol::LeftParen) {
+            true => self.columns()?,
+            false => Vec::new(),
+        };
+        let mut filter = None;
+        if self.eat(K::Where) {
+            self.expect(Symbol::LeftParen)?;
+            filter = Some(Box::new(self.expression()?));
+            self.expect(Symbol::RightParen)?;
         }
-        if self.at(K::Where) {
-            return Err(Error::unsupported("a row filter in a publication"));
-        }
-        Ok(Member::Table(name))
+        Ok(Member::Table {
+            name,
+            columns,
+            filter,
+        })
     }
 }

@@ -125,6 +125,58 @@ async fn a_slot_has_what_its_snapshot_has_not_whatever_is_defined_meanwhile() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_stream_has_the_rows_and_columns_that_its_publications_choose() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let node = start(folder.path(), "127.0.0.1:0", "");
+    let client = node.connect().await;
+    let setup = "CREATE TABLE t (id int4 PRIMARY KEY, secret text, n int4);
+        CREATE TABLE parted (id int4, n int4) PARTITION BY LIST (id);
+        CREATE TABLE leaf (n int4, id int4); ALTER TABLE parted ATTACH PARTITION leaf DEFAULT;
+        CREATE PUBLICATION p FOR TABLE t (id, n) WHERE (n > 0), parted WHERE (n = 1) WITH (publish_via_partition_root);
+        CREATE PUBLICATION q FOR TABLE t (n, id) WHERE (secret = 'open') WITH (publish = 'insert')";
+    run(&client, setup).await;
+    let slot = "SELECT pg_create_logical_replication_slot('s', 'pgoutput')";
+    run(&client, slot).await;
+    let story: &[(&str, &[&str])] = &[
+        (
+            "INSERT INTO t VALUES (1, 'a', 1), (2, 'b', 0), (3, 'c', NULL), (4, 'open', 0)",
+            &["t I 1,1", "t I 4,0"],
+        ),
+        ("UPDATE t SET n = -1 WHERE id > 2", &[]),
+        ("UPDATE t SET n = 2 WHERE id = 1", &["t U 1,2"]),
+        // One row leaves the filter, and one comes into it.
+        (
+            "UPDATE t SET n = 2 - n WHERE id < 3",
+            &["t D 1,", "t I 2,2"],
+        ),
+        (
+            "INSERT INTO parted VALUES (1, 2), (2, 1)",
+            &["parted I 2,1"],
+        ),
+        (
+            "ALTER TABLE t RENAME n TO m; DELETE FROM t WHERE id < 3",
+            &["t D 2,"],
+        ),
+        // Without its key a row is known by all that is sent of it.
+        (
+            "ALTER PUBLICATION q DROP TABLE t; ALTER PUBLICATION p SET TABLE t (m)",
+            &[],
+        ),
+        ("UPDATE t SET m = 5 WHERE id = 3", &["t U -1 5"]),
+    ];
+    let mut stream = reader(&node).await;
+    stream.start_of("p,q", "s", Lsn(0)).await.expect("a stream");
+    for (sql, changes) in story {
+        run(&client, sql).await;
+        if !changes.is_empty() {
+            assert_eq!(stream.next().await.expect(sql).changes, *changes, "{sql}");
+        }
+    }
+    run(&client, "ALTER PUBLICATION q ADD TABLE t").await;
+    assert_eq!(stream.next().await.err().as_deref(), Some("0A000"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_position_older_than_the_history_is_refused() {
     let folder = tempfile::tempdir().expect("a folder");
     let node = start_with(folder.path(), "127.0.0.1:0", "", &["--gc-ttl", "1s"]);

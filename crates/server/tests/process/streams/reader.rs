@@ -57,7 +57,16 @@ impl Reader {
 
     /// Of the publication `p`.
     pub async fn start(&mut self, slot: &str, from: Lsn) -> Result<(), Failure> {
-        let options = "(proto_version '1', publication_names 'p')";
+        self.start_of("p", slot, from).await
+    }
+
+    pub async fn start_of(
+        &mut self,
+        publications: &str,
+        slot: &str,
+        from: Lsn,
+    ) -> Result<(), Failure> {
+        let options = format!("(proto_version '1', publication_names '{publications}')");
         let start = format!("START_REPLICATION SLOT {slot} LOGICAL {from} {options}");
         self.query(&start).await.map(drop)
     }

@@ -4,7 +4,7 @@ use sqlparser::ast::{self, CommentObject, ObjectName, ObjectType};
 use syntax::access::{AccessStatement, GrantedKind, PolicyChange};
 use syntax::collation::CollationStatement;
 use syntax::lesser::LesserKind;
-use syntax::publication::PublicationStatement;
+use syntax::publication::{PublicationChange, PublicationStatement};
 use syntax::rule::RuleChange;
 use syntax::{Amendment, DomainChange, ExtraStatement, RoutineStatement, Statement, TriggerChange};
 use types::routine::RoutineKind;
@@ -109,6 +109,10 @@ fn of_extra(statement: &ExtraStatement) -> Option<Subject> {
         }),
         E::Publication(statement) => tagged(match **statement {
             PublicationStatement::Create { .. } => "CREATE PUBLICATION",
+            PublicationStatement::Alter {
+                change: PublicationChange::Comment(_),
+                ..
+            } => "COMMENT",
             PublicationStatement::Alter { .. } => "ALTER PUBLICATION",
             PublicationStatement::Drop { .. } => "DROP PUBLICATION",
         }),

@@ -3,6 +3,7 @@
 use super::definitions::format_type;
 use super::visibility::relation_place;
 use super::*;
+use crate::pg_catalog::belonging::PG_PUBLICATION;
 use crate::pg_catalog::extensions::{PG_EXTENSION, installed};
 use crate::pg_catalog::policies::PG_POLICY;
 use crate::pg_catalog::relations::{PG_CONSTRAINT, PG_TYPE};
@@ -25,6 +26,7 @@ pub(super) fn comments(to: &mut Register<'_>) {
             "pg_rewrite" => crate::pg_catalog::rules::PG_REWRITE,
             "pg_policy" => PG_POLICY,
             "pg_extension" => PG_EXTENSION,
+            "pg_publication" => PG_PUBLICATION,
             "pg_collation" => {
                 let own = ctx.catalog.collation(
                     crate::pg_catalog::relations::database(ctx),
@@ -135,6 +137,7 @@ fn comment_of_any(ctx: &StatementContext, oid: u32) -> Datum {
         crate::pg_catalog::routines::PG_TRIGGER,
         crate::pg_catalog::rules::PG_REWRITE,
         PG_POLICY,
+        PG_PUBLICATION,
         PG_CONSTRAINT,
     ];
     let mut comments = classes.into_iter().map(|class| comment_of(ctx, oid, class));
@@ -174,6 +177,9 @@ fn comment_of(ctx: &StatementContext, oid: u32, class: u32) -> Datum {
         PG_POLICY => crate::pg_catalog::policies::all(ctx)
             .find(|(_, it)| it.oid == oid)
             .and_then(|(_, it)| it.comment.as_deref()),
+        PG_PUBLICATION => (catalog.publications(database(ctx)).iter())
+            .find(|it| it.oid == oid)
+            .and_then(|it| it.comment.as_deref()),
         PG_EXTENSION => {
             let own = installed(ctx).find(|it| it.oid == oid);
             return optional_text(own.and_then(|it| it.comment).as_deref());
