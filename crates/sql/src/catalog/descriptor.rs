@@ -223,6 +223,9 @@ pub struct Column {
     #[serde(default, skip_serializing_if = "Written::is_plain")]
     pub written: Written,
     pub not_null: bool,
+    /// What statements may call its NOT NULL: see `ddl/not_null.rs`. An earlier release leaves it out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_null_name: Option<String>,
     /// SQL text of the DEFAULT expression.
     pub default: Option<String>,
     pub identity: Option<Identity>,
@@ -669,6 +672,7 @@ impl Column {
             domain: None,
             written: Written::default(),
             not_null: false,
+            not_null_name: None,
             default: None,
             identity: None,
             generated: None,

@@ -4,7 +4,7 @@ use super::constraints::{self, Pending};
 use super::context::DdlContext;
 use super::drop::{drop_orphaned_foreign_keys, drop_secondary_index, drop_views_of_key};
 use super::names::ident;
-use super::{index, online, rewrite, rows, validation};
+use super::{index, not_null, online, rewrite, rows, validation};
 use crate::catalog::descriptor::*;
 use crate::catalog::store::NameKind;
 use sqlparser::ast;
@@ -20,13 +20,10 @@ pub(super) async fn rename_constraint(
 ) -> Result<()> {
     let mut changed = (**table).clone();
     if changed.has_constraint(&new) {
-        return Err(Error::new(
-            SqlState::DUPLICATE_OBJECT,
-            format!(
-                "constraint \"{new}\" for relation \"{}\" already exists",
-                table.name
-            ),
-        ));
+        return Err(duplicate(table, &new));
+    }
+    if let Some(position) = not_null::named(table, old) {
+        return not_null::rename(d, table, position, &new).await;
     }
     if let Some(key) = &table.primary_key
         && key.name == old
@@ -51,6 +48,14 @@ pub(super) async fn rename_constraint(
     Ok(())
 }
 
+pub(super) fn duplicate(table: &Table, name: &str) -> Error {
+    let message = format!(
+        "constraint \"{name}\" for relation \"{}\" already exists",
+        table.name
+    );
+    Error::new(SqlState::DUPLICATE_OBJECT, message)
+}
+
 pub(super) async fn validate_constraint(
     d: &mut DdlContext<'_>,
     table: &Arc<Table>,
@@ -64,6 +69,8 @@ pub(super) async fn validate_constraint(
     } else if let Some(key) = changed.foreign_keys.iter_mut().find(|key| key.name == name) {
         key.not_valid = false;
         key.oid
+    } else if not_null::named(table, name).is_some() {
+        return Ok(());
     } else if table.has_constraint(name) {
         return Err(Error::new(
             SqlState::WRONG_OBJECT_TYPE,
@@ -136,11 +143,9 @@ pub(super) async fn drop_constraint(
 
 /// `what`: PostgreSQL's word for the table in the message.
 pub(super) fn no_constraint(table: &Table, name: &str, what: &str) -> Error {
-    let is_meant =
-        |it: &Column| it.not_null && name == format!("{}_{}_not_null", table.name, it.name);
-    if table.columns.iter().any(is_meant) {
-        return Error::unsupported("NOT NULL as a constraint with a name")
-            .hint("Use ALTER COLUMN with SET NOT NULL or DROP NOT NULL.");
+    if not_null::named(table, name).is_some() {
+        return Error::unsupported("this use of a NOT NULL constraint")
+            .detail("By its name it can be dropped, renamed and validated.");
     }
     if (table.triggers.iter()).any(|it| it.is_constraint && it.name == name) {
         return Error::unsupported("naming a constraint trigger as a constraint")

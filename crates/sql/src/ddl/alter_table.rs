@@ -70,6 +70,8 @@ pub(super) async fn alter_relation(
             for change in changes {
                 let table = d.lock_table(table.oid).await?;
                 super::materialized::check_change(&table, change)?;
+                let meant = super::not_null::dropped_by(&table, change);
+                let change = meant.as_ref().unwrap_or(change);
                 super::partition::alter(d, &table, change, only).await?;
             }
             Ok("ALTER TABLE")
@@ -119,7 +121,9 @@ impl Pass {
                 }
                 ColumnChange::SetExpression(_) => Pass::SetExpression,
                 ColumnChange::AddIdentity { .. } => Pass::AddConstraintOrDefault,
-                ColumnChange::SetIdentity { .. } | ColumnChange::Tuning => Pass::Other,
+                ColumnChange::SetIdentity { .. }
+                | ColumnChange::NameNotNull(_)
+                | ColumnChange::Tuning => Pass::Other,
             },
             _ => Pass::Other,
         }

@@ -3,6 +3,7 @@
 use super::DdlContext;
 use super::constraints::{self, Pending};
 use super::names::{INVALID_OBJECT_DEFINITION, ident, no_column, object_name};
+use super::not_null;
 use super::{inheritance, like, locality, sequence, sharding};
 use crate::catalog::descriptor::*;
 use crate::catalog::inheritance::Part;
@@ -351,7 +352,7 @@ async fn add_constraint(
                 let name = ident(column);
                 let position = table.column_position(&name);
                 let position = position.ok_or_else(|| no_column(&table.name, &name))?;
-                table.columns[position].not_null = true;
+                not_null::set(&mut table.columns[position], check.name.as_ref());
                 table.inheritance.given.remove(&Part::NotNull(position));
                 return Ok(());
             }
@@ -480,7 +481,9 @@ pub(super) async fn define_column(
     for option in &definition.options {
         match &option.option {
             ColumnOption::Null => null = true,
-            ColumnOption::NotNull => table.columns[position].not_null = true,
+            ColumnOption::NotNull => {
+                not_null::set(&mut table.columns[position], option.name.as_ref())
+            }
             ColumnOption::Default(value) => {
                 if table.columns[position].default.is_some() || serial.is_some() {
                     return Err(Error::syntax(format!(
@@ -625,7 +628,7 @@ fn amend_column(
     for ast::ColumnOptionDef { name, option } in &definition.options {
         match option {
             ColumnOption::Null => {}
-            ColumnOption::NotNull => column.not_null = true,
+            ColumnOption::NotNull => not_null::set(column, name.as_ref()),
             ColumnOption::Default(value) if column.generated.is_none() => {
                 pending.defaults.push((position, value.clone()))
             }

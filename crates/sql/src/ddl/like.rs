@@ -164,6 +164,9 @@ fn column_text(d: &DdlContext<'_>, column: &Column, including: Including) -> Res
                 .or(column.written.collation)
         )
     );
+    if let Some(name) = &column.not_null_name {
+        text.push_str(&format!(" CONSTRAINT {}", quote_ident(name)));
+    }
     if column.not_null {
         text.push_str(" NOT NULL");
     }

@@ -67,6 +67,7 @@ mod named_type;
 mod names;
 mod namespace;
 mod new_rows;
+mod not_null;
 pub(crate) mod online;
 mod partition;
 mod publication;

@@ -163,7 +163,9 @@ async fn change_column(
     let schema = schema_name(d.catalog, table.schema);
     match change {
         ColumnChange::Tuning => Ok(()),
-
+        ColumnChange::NameNotNull(name) => {
+            super::not_null::rename(d, table, position, &ident(name)).await
+        }
         ColumnChange::AddIdentity {
             kind,
             options,

@@ -1,6 +1,6 @@
 //! ALTER TABLE.
 
-use super::{CheckClause, TableChange};
+use super::{CheckClause, ColumnChange, TableChange};
 use super::{ExtraStatement, define, define_extra};
 use crate::keywords::Keyword as K;
 use crate::lexer::Symbol;
@@ -76,7 +76,10 @@ impl Parser<'_> {
             return Ok(vec![change]);
         }
         let known = if self.eat(K::Add) {
-            self.add()?
+            if self.at_table_constraint() {
+                return self.add_constraint();
+            }
+            self.add_column()?
         } else if self.eat(K::Drop) {
             self.drop_part()?
         } else if self.eat(K::Rename) {
@@ -108,22 +111,26 @@ impl Parser<'_> {
         Ok(vec![TableChange::Known(known)])
     }
 
-    fn add(&mut self) -> Result<Operation> {
-        if self.at_table_constraint() {
-            let (constraint, not_valid) = self.table_constraint()?;
-            if let ast::TableConstraint::Check(check) = &constraint
-                && let CheckClause::NotNull(column) = CheckClause::of(&check.expr)
-            {
-                return Ok(Operation::AlterColumn {
-                    column_name: column.clone(),
-                    op: AlterColumnOperation::SetNotNull,
-                });
-            }
-            return Ok(Operation::AddConstraint {
-                constraint,
-                not_valid,
+    fn add_constraint(&mut self) -> Result<Vec<TableChange>> {
+        let (constraint, not_valid) = self.table_constraint()?;
+        if let ast::TableConstraint::Check(check) = &constraint
+            && let CheckClause::NotNull(column) = CheckClause::of(&check.expr)
+        {
+            let set = TableChange::Known(Operation::AlterColumn {
+                column_name: column.clone(),
+                op: AlterColumnOperation::SetNotNull,
             });
+            let name = check.name.clone().map(ColumnChange::NameNotNull);
+            let naming = name.map(|it| TableChange::Column(column.clone(), it));
+            return Ok([set].into_iter().chain(naming).collect());
         }
+        Ok(vec![TableChange::Known(Operation::AddConstraint {
+            constraint,
+            not_valid,
+        })])
+    }
+
+    fn add_column(&mut self) -> Result<Operation> {
         let column_keyword = self.eat(K::Column);
         Ok(Operation::AddColumn {
             column_keyword,

@@ -57,6 +57,8 @@ pub enum ColumnChange {
     DropExpression {
         if_exists: bool,
     },
+    /// Behind the SET NOT NULL that `ADD CONSTRAINT name NOT NULL column` stands for.
+    NameNotNull(Ident),
     /// Statistics target, storage, compression, planner's options. They change nothing here.
     Tuning,
 }

@@ -33,7 +33,7 @@ impl Unkept {
             Unkept::Estimates => "The planner does not use it.",
             Unkept::Unlogged => "A sequence is as durable as its table, and all tables are logged.",
             Unkept::NotNullName => {
-                "NOT NULL is a property of a column or domain. Remove it by DROP NOT NULL."
+                "System catalogs and dumps lack it. That of a column is known to ALTER TABLE all the same."
             }
             Unkept::ByteOrder => {
                 "Text is ordered by its bytes unless its column has the collation of a language."
