@@ -1,10 +1,10 @@
 //! Functions that reach other sessions, at any node; and the present transaction's number.
 
-use super::define::{Definitions, int4, int8, out_of_range, text_array};
+use super::define::{Definitions, int4, int8, oid, out_of_range, text_array};
 use super::{Registry, Volatility};
 use crate::access::{denied, roles};
 use crate::context::StatementContext;
-use crate::monitor::functions::{reset_statements, reset_uses};
+use crate::monitor::functions::{reset_statements, reset_uses, reset_uses_of};
 use crate::peers::survey::Survey;
 use crate::waiting::Call;
 use std::sync::Arc;
@@ -43,6 +43,12 @@ pub(super) fn register(registry: &mut Registry) {
     d.strict("pg_stat_reset() void", |context, args| {
         reset_uses(context, args).map(|_| Datum::void())
     });
+    d.strict(
+        "pg_stat_reset_single_table_counters(oid) void",
+        |context, args| reset_uses_of(context, oid(args, 0)?).map(|_| Datum::void()),
+    );
+    // Each look at the counts fetches those of all sessions.
+    d.strict("pg_stat_force_next_flush() void", |_, _| Ok(Datum::void()));
     register_statements_reset(&mut d);
     // Each look at the sessions is a new one.
     d.strict("pg_stat_clear_snapshot() void", |_, _| Ok(Datum::void()));

@@ -6,7 +6,8 @@ use base64::Engine;
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig};
 use base64::engine::{DecodePaddingMode, general_purpose::STANDARD};
 use sha2::Digest;
-use types::encoding::utf8_text;
+use std::borrow::Cow;
+use types::encoding::{Encoding, utf8_text};
 use types::{Datum, Error, Result, SqlState};
 
 /// Characters of a line of `encode(…, 'base64')`.
@@ -76,6 +77,13 @@ fn digests(d: &mut Definitions<'_>) {
     d.strict("md5(bytea) text", |_, args| {
         text_datum(hex(&md5::Md5::digest(bytea(args, 0)?)))
     });
+    d.strict("crc32(bytea) int8", |_, args| {
+        Ok(Datum::Int8(crc32fast::hash(&bytea(args, 0)?).into()))
+    });
+    d.strict("crc32c(bytea) int8", |_, args| {
+        let sum = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, &bytea(args, 0)?);
+        Ok(Datum::Int8(sum as i64))
+    });
     d.strict("sha224(bytea) bytea", |_, args| {
         bytes_datum(sha2::Sha224::digest(bytea(args, 0)?).to_vec())
     });
@@ -98,25 +106,42 @@ fn encodings(d: &mut Definitions<'_>) {
         bytes_datum(decode(text(args, 0)?, text(args, 1)?)?)
     });
     d.strict("convert_from(bytea, name) text", |_, args| {
-        utf8_only(text(args, 1)?)?;
-        text_datum(utf8_text(&bytea(args, 0)?)?)
+        let from = encoding(args, 1, "source")?;
+        text_datum(&*decoded(&bytea(args, 0)?, from)?)
     });
     d.strict("convert_to(text, name) bytea", |_, args| {
-        utf8_only(text(args, 1)?)?;
-        bytes_datum(text(args, 0)?.as_bytes().to_vec())
+        encoded(text(args, 0)?, encoding(args, 1, "destination")?)
+    });
+    d.strict("convert(bytea, name, name) bytea", |_, args| {
+        let (from, to) = (
+            encoding(args, 1, "source")?,
+            encoding(args, 2, "destination")?,
+        );
+        encoded(&decoded(&bytea(args, 0)?, from)?, to)
     });
 }
 
-fn utf8_only(encoding: &str) -> Result<()> {
-    let plain: String = encoding
-        .chars()
-        .filter(char::is_ascii_alphanumeric)
-        .collect();
-    if matches!(plain.to_ascii_lowercase().as_str(), "utf8" | "unicode") {
-        Ok(())
-    } else {
-        Err(Error::unsupported(format!("encoding \"{encoding}\"")))
+/// `side`: which of the two it is, for the error.
+fn encoding(args: &[Datum], index: usize, side: &str) -> Result<&'static Encoding> {
+    let name = text(args, index)?;
+    Encoding::named(name)?
+        .ok_or_else(|| invalid(format!("invalid {side} encoding name \"{name}\"")))
+}
+
+fn decoded<'b>(bytes: &'b [u8], from: &Encoding) -> Result<Cow<'b, str>> {
+    if from.is_utf8() {
+        return utf8_text(bytes).map(Cow::Borrowed);
     }
+    let text = from.decode(bytes)?;
+    // No text has a zero byte.
+    utf8_text(text.as_bytes())?;
+    Ok(text)
+}
+
+fn encoded(text: &str, to: &Encoding) -> Result<Datum> {
+    let mut bytes = Vec::with_capacity(text.len());
+    to.encode(text, &mut bytes)?;
+    bytes_datum(bytes)
 }
 
 fn unknown_encoding(format: &str) -> Error {
@@ -204,9 +229,9 @@ fn lengths_and_parts(d: &mut Definitions<'_>) {
         Ok(Datum::Int4(bytea(args, 0)?.len() as i32 * 8))
     });
     d.strict("length(bytea, name) int4", |_, args| {
-        utf8_only(text(args, 1)?)?;
+        let from = encoding(args, 1, "source")?;
         Ok(Datum::Int4(
-            utf8_text(&bytea(args, 0)?)?.chars().count() as i32
+            decoded(&bytea(args, 0)?, from)?.chars().count() as i32,
         ))
     });
     for name in ["substr(bytea, int4) bytea", "substring(bytea, int4) bytea"] {

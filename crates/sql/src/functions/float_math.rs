@@ -15,6 +15,7 @@ pub(super) fn register(registry: &mut Registry) {
     trigonometry(&mut d);
     degrees(&mut d);
     hyperbolic(&mut d);
+    special(&mut d);
     let mut d = Definitions::new(registry, Volatility::Volatile);
     random(&mut d);
 }
@@ -321,6 +322,32 @@ fn hyperbolic(d: &mut Definitions<'_>) {
     });
     d.strict("atanh(float8) float8", |_, args| {
         number(unit(float8(args, 0)?)?.atanh())
+    });
+}
+
+/// The error function and the gamma function.
+fn special(d: &mut Definitions<'_>) {
+    d.strict("erf(float8) float8", |_, args| {
+        number(libm::erf(float8(args, 0)?))
+    });
+    d.strict("erfc(float8) float8", |_, args| {
+        number(libm::erfc(float8(args, 0)?))
+    });
+    d.strict("gamma(float8) float8", |_, args| {
+        let value = float8(args, 0)?;
+        match libm::tgamma(value) {
+            _ if value.is_nan() || value == f64::INFINITY => number(value),
+            result if !result.is_finite() => Err(overflow()),
+            0.0 => Err(underflow()),
+            result => number(result),
+        }
+    });
+    d.strict("lgamma(float8) float8", |_, args| {
+        let value = float8(args, 0)?;
+        match libm::lgamma(value) {
+            result if result.is_infinite() && value.is_finite() => Err(overflow()),
+            result => number(result),
+        }
     });
 }
 

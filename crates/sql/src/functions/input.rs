@@ -1,12 +1,12 @@
 //! Functions that read text as the server would: `parse_ident`, `pg_input_is_valid`, and those that types are defined by.
 
-use super::define::{Definitions, array, boolean, format_context, invalid, text, text_array};
+use super::define::{Definitions, array, boolean, format_context, int4, invalid, text, text_array};
 use super::{Registry, Volatility};
 use crate::context::StatementContext;
 use crate::query::{Planner, object_names, type_names};
 use types::packed::Value;
 use types::packed::cstring::CString;
-use types::{Datum, Error, Result, SqlState, SqlType};
+use types::{Datum, Error, IntervalModifier, Result, SqlState, SqlType};
 
 /// Classes of SQLSTATEs that say what is wrong with a text: its value, a constraint, its syntax or a name in it.
 const BAD_INPUT: [&str; 4] = ["22", "23", "3F", "42"];
@@ -50,12 +50,43 @@ fn modifiers(d: &mut Definitions<'_>) {
         )*};
     }
     of_types! { "bit" "varbit" "bpchar" "varchar" "numeric" "time" "timetz" "timestamp" "timestamptz" }
+    d.strict("intervaltypmodin(cstring[]) int4", interval_modifier);
+}
+
+/// The first number has a bit for each field, as the upper half of the modifier does; a second one is the number of digits.
+fn interval_modifier(context: &StatementContext, args: &[Datum]) -> Result<Datum> {
+    const ALL_FIELDS: i32 = 0x7fff;
+    const ANY_DIGITS: i32 = 0xffff;
+    let unfit = || invalid("invalid INTERVAL type modifier");
+    let (fields, digits) = match modifier_numbers(context, args)?[..] {
+        [fields] => (fields, ANY_DIGITS),
+        [_, digits @ ..0] => {
+            return Err(invalid(format!(
+                "INTERVAL({digits}) precision must not be negative"
+            )));
+        }
+        [fields, digits] => (fields, digits.min(u8::MAX.into())),
+        _ => return Err(unfit()),
+    };
+    let found = IntervalModifier::of_typmod(fields << 16 | digits);
+    let typmod = found.map_or(-1, IntervalModifier::typmod);
+    match fields == ALL_FIELDS || fields > 0 && typmod >> 16 == fields {
+        true => Ok(Datum::Int4(typmod)),
+        false => Err(unfit()),
+    }
 }
 
 /// The type modifier for the numbers that would stand in parentheses after the type's name.
 fn modifier(context: &StatementContext, type_name: &str, args: &[Datum]) -> Result<Datum> {
+    let numbers = Vec::from_iter(modifier_numbers(context, args)?.iter().map(i32::to_string));
+    let named = syntax::data_type(&format!("{type_name}({})", numbers.join(", ")))
+        .map_err(|_| invalid("invalid type modifier"))?;
+    Ok(Datum::Int4(type_names::sql_type(&named)?.typmod()))
+}
+
+fn modifier_numbers(context: &StatementContext, args: &[Datum]) -> Result<Vec<i32>> {
     let (given, format) = (array(args, 0)?, format_context(context));
-    let mut numbers: Vec<String> = Vec::new();
+    let mut numbers = Vec::new();
     for element in given.elements.iter() {
         if matches!(element, Datum::Null) {
             return Err(Error::new(
@@ -64,11 +95,9 @@ fn modifier(context: &StatementContext, type_name: &str, args: &[Datum]) -> Resu
             ));
         }
         let number = Datum::parse_text(&CString::unpack(element)?.0, &SqlType::Int4, &format)?;
-        numbers.push(number.to_text(&SqlType::Int4, &format));
+        numbers.push(int4(&[number], 0)?);
     }
-    let named = syntax::data_type(&format!("{type_name}({})", numbers.join(", ")))
-        .map_err(|_| invalid("invalid type modifier"))?;
-    Ok(Datum::Int4(type_names::sql_type(&named)?.typmod()))
+    Ok(numbers)
 }
 
 /// `uuid_in(md5(…)::cstring)` is how random UUIDs were made without an extension.

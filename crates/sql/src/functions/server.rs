@@ -57,6 +57,10 @@ pub(super) fn register(registry: &mut Registry) {
     d.strict("pg_stat_get_dead_tuples(oid) int8", |_, _| {
         Ok(Datum::Int8(0))
     });
+    d.strict("pg_jit_available() bool", |_, _| Ok(Datum::Bool(false)));
+    d.strict("getpgusername() name", |ctx, _| {
+        Ok(text(&ctx.settings.user))
+    });
     absent(d);
 
     let d = &mut d.with(Volatility::Volatile);

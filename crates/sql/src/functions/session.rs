@@ -57,6 +57,7 @@ const WAITING: &[&str] = &[
     "pg_cancel_backend",
     "pg_terminate_backend",
     "pg_stat_reset",
+    "pg_stat_reset_single_table_counters",
     "pg_stat_statements_reset",
     "pg_stat_get_db_stat_reset_time",
     "pg_stat_get_last_analyze_time",

@@ -30,6 +30,15 @@ pub(crate) fn reset_uses(ctx: &StatementContext, _: &[Datum]) -> Result<Datum> {
     reset(ctx, "pg_stat_reset", Ask::ResetUses { database }).map(|_| Datum::Null)
 }
 
+/// `pg_stat_reset_single_table_counters(oid)`: those of a table or of an index.
+pub(crate) fn reset_uses_of(ctx: &StatementContext, relation: u32) -> Result<Datum> {
+    reset(
+        ctx,
+        "pg_stat_reset_single_table_counters",
+        Ask::ResetUsesOf { relation },
+    )
+}
+
 /// `pg_stat_get_db_stat_reset_time(oid)`.
 pub(crate) fn reset_time(ctx: &StatementContext, database: u32) -> Result<Datum> {
     let (instance, _) = ctx.effects.session()?;

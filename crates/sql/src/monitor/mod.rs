@@ -90,6 +90,9 @@ pub(crate) enum Ask {
     ResetUses {
         database: ObjectId,
     },
+    ResetUsesOf {
+        relation: ObjectId,
+    },
 }
 
 /// What one node answers, or all together. Times are Unix microseconds.
@@ -282,6 +285,11 @@ impl Instance {
                 report.statements.extend(hinted.cloned());
             }
             Ask::ResetStatements { of, extremes_only } => totals.reset(of, extremes_only, now),
+            // The scans of a table's indexes are their own.
+            Ask::ResetUsesOf { relation } => totals.uses.retain(|(table, what), _| match what {
+                Use::IndexScan(index) => *index != relation,
+                _ => *table != relation,
+            }),
             Ask::ResetUses { database } => {
                 let catalog = self.catalog.current();
                 let is_elsewhere = |table| {

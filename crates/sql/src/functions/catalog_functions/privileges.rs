@@ -74,6 +74,10 @@ pub(super) fn privileges(to: &mut Register<'_>) {
             ))
         });
     }
+    for role in [&[][..], &[Name], &[Oid]] {
+        let arguments = [role, &[Text, Text]].concat();
+        to.add("has_parameter_privilege", &arguments, Bool, is_superuser);
+    }
     to.add(
         "acldefault",
         &[SqlType::InternalChar, Oid],
