@@ -272,3 +272,16 @@ async fn a_row_that_no_other_node_could_be_sent_is_refused() {
     }
     world.end().await;
 }
+
+#[tokio::test]
+async fn a_notice_is_sent_by_the_setting_that_held_when_it_was_raised() {
+    let world = crate::gateways::World::new().await;
+    let mut client = world.client(0).await;
+    let block = "DO $$ BEGIN DROP TABLE IF EXISTS told; SET client_min_messages = warning;
+        DROP TABLE IF EXISTS hushed; SET client_min_messages = notice; END $$";
+    client.ok(block).await;
+    let notices = client.session.take_notices();
+    let messages = Vec::from_iter(notices.iter().map(|it| it.body.message.as_str()));
+    assert_eq!(messages, ["table \"told\" does not exist, skipping"]);
+    world.end().await;
+}

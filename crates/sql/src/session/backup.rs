@@ -93,10 +93,10 @@ impl Session {
                 match schedules::remove(&mut self.active_mut()?.txn, name).await {
                     Err(error) if *if_exists && error.state == SqlState::UNDEFINED_OBJECT => {
                         let message = format!("{}, skipping", error.message);
-                        self.notices.push(Notice {
+                        self.tell([Notice {
                             severity: "NOTICE",
                             body: Error::new(SqlState::SUCCESSFUL_COMPLETION, message),
-                        });
+                        }]);
                     }
                     done => done?,
                 }

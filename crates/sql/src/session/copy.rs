@@ -230,7 +230,7 @@ impl Session {
     async fn write_rest(&mut self, copy: &mut CopyIn) -> Result<()> {
         self.write_data(copy, None).await?;
         self.write_pending(copy).await?;
-        self.notices.extend(copy.skipped.summary());
+        self.tell(copy.skipped.summary());
         let mut limit = self.time_limit();
         let mut serving = self.serving(&mut copy.ctx)?;
         let end = copy.writer.end(&mut serving.txn, &copy.ctx);
@@ -305,7 +305,12 @@ impl Session {
                 copy.pending.push(row);
                 Ok(())
             }
-            Record::Unfit(unfit) => skipped.add(&unfit, &copy.table, line, &mut self.notices),
+            Record::Unfit(unfit) => {
+                let mut notices = Vec::new();
+                let added = skipped.add(&unfit, &copy.table, line, &mut notices);
+                self.tell(notices);
+                added
+            }
         }
     }
 

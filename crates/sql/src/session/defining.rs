@@ -96,7 +96,7 @@ impl Session {
         };
         let jobs = d.jobs.take();
         drop(serving);
-        self.notices.append(&mut notices);
+        self.tell(notices);
         let (value, mut footprint) = match result {
             Ok(done) => done,
             Err(error) => {

@@ -230,18 +230,20 @@ impl Session {
 
     pub fn take_notices(&mut self) -> Vec<Notice> {
         if let Some(warnings) = self.shared.take_warnings() {
-            self.notices.extend(warnings.into_iter().map(|body| Notice {
+            self.tell(warnings.into_iter().map(|body| Notice {
                 severity: "WARNING",
                 body,
             }));
         }
         let mut all = std::mem::take(&mut *self.raised.lock());
-        all.extend(
-            self.notices
-                .drain(..)
-                .filter(|it| self.shared.settings.lock().sends(it.severity)),
-        );
+        all.append(&mut self.notices);
         all
+    }
+
+    /// Keeps those that `client_min_messages` lets pass now: a routine may set it back before they are sent.
+    fn tell(&mut self, notices: impl IntoIterator<Item = Notice>) {
+        let passes = |notice: &Notice| self.shared.settings.lock().sends(notice.severity);
+        self.notices.extend(notices.into_iter().filter(passes));
     }
 
     pub fn raised_notices(&self) -> crate::response::RaisedNotices {

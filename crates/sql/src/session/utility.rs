@@ -65,7 +65,7 @@ impl Session {
                 severity: "NOTICE",
                 body,
             };
-            self.notices.extend(
+            self.tell(
                 syntax::unkept_clauses(&prepared.text)
                     .into_iter()
                     .map(notice),
@@ -377,10 +377,10 @@ impl Session {
     }
 
     pub(super) fn warn(&mut self, state: SqlState, message: &str) {
-        self.notices.push(Notice {
+        self.tell([Notice {
             severity: "WARNING",
             body: Error::new(state, message),
-        });
+        }]);
     }
 
     fn run_set(&mut self, name: &str, value: &SetValue, local: bool) -> Result<&'static str> {
