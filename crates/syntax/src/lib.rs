@@ -75,6 +75,7 @@ pub use query::{KEY_SHARE, NO_KEY_UPDATE, ROWS_FROM, SHARE, UPDATE, is_only, mar
 pub use query::{
     alias_hidden, alias_target, grouping_items, name_parts, relation_name, using_parts,
 };
+pub use query::{defined_call, with_definitions};
 pub use statement::{
     ChannelStatement, Discard, ExplainFormat, ExplainOptions, Isolation, SetValue, Statement,
     TransactionModes, changes_rows,

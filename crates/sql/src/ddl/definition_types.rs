@@ -78,10 +78,16 @@ impl VisitorMut for Binder<'_, '_> {
         if let TableFactor::Table {
             name,
             args: Some(sqlparser::ast::TableFunctionArgs { args, .. }),
+            alias,
             ..
         }
-        | TableFactor::Function { name, args, .. } = factor
+        | TableFactor::Function {
+            name, args, alias, ..
+        } = factor
         {
+            alias
+                .iter_mut()
+                .for_each(|it| self.bind_columns(&mut it.columns));
             syntax::xml_table::change_types(name, args, |it| self.bind(it));
             self.bind_function(name);
         }
@@ -89,6 +95,10 @@ impl VisitorMut for Binder<'_, '_> {
     }
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
+        if let Some((call, mut columns)) = syntax::defined_call(expr) {
+            self.bind_columns(&mut columns);
+            *expr = syntax::with_definitions(call.clone(), &columns);
+        }
         match expr {
             Expr::Cast {
                 expr, data_type, ..
@@ -119,6 +129,12 @@ impl VisitorMut for Binder<'_, '_> {
 }
 
 impl Binder<'_, '_> {
+    /// The types in a function's column definition list.
+    fn bind_columns(&self, columns: &mut [sqlparser::ast::TableAliasColumnDef]) {
+        let types = columns.iter_mut().flat_map(|it| &mut it.data_type);
+        types.for_each(|it| self.bind(it));
+    }
+
     /// The functions of text search that take a configuration have it first.
     fn bind_configuration(&self, call: &mut Function) {
         let least = match object_name(&call.name).last().map(String::as_str) {

@@ -148,6 +148,9 @@ pub(super) async fn drop(
     for name in names {
         if let Ok(named) = named_type::require(d, name) {
             Draft::of(&named)?;
+        } else if super::drop_type::part_of(d, name)?.is_some() {
+            let (_, name) = super::names::object_name(d, name)?;
+            return Err(super::context::wrong_kind(&name, "a domain"));
         }
     }
     super::drop_type::drop_types(d, if_exists, names, cascade).await?;

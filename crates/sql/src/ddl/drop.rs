@@ -121,6 +121,12 @@ async fn drop_relations(
                         format!("permission denied: \"{schema}.{name}\" is a system catalog"),
                     ));
                 }
+                let path = &d.statement.settings.search_path;
+                let named = (d.catalog).resolve_type(d.database, path, schema.as_deref(), &name);
+                if named.is_some_and(|it| it.class_oid().is_some()) {
+                    let error = wrong_kind(&name, &format!("a {kind}"));
+                    return Err(error.hint("Use DROP TYPE to remove a type."));
+                }
                 let missing = d.missing_schema(schema.as_deref());
                 let missing = missing.unwrap_or_else(|| missing_relation(kind, &name));
                 if !if_exists {

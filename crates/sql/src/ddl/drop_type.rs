@@ -4,9 +4,11 @@ use super::context::DdlContext;
 use super::drop::{Plan, drop_secondary_index};
 use super::drop_column::drop_column;
 use super::named_type::require;
+use super::names::object_name;
 use super::rename;
 use crate::catalog::descriptor::*;
 use crate::catalog::extensions::Extension;
+use crate::catalog::row_types::relation_of_rows;
 use crate::catalog::store::NameKind;
 use crate::functions::extensions::Available;
 use crate::query::type_names::mentions;
@@ -54,6 +56,11 @@ pub(super) async fn drop_types(
                         ),
                     ));
                 }
+                if let Some((own, whole)) = part_of(d, name)? {
+                    let message = format!("cannot drop type {own} because {whole} requires it");
+                    let error = Error::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message);
+                    return Err(error.hint(format!("You can drop {whole} instead.")));
+                }
                 if !if_exists {
                     return Err(missing);
                 }
@@ -75,6 +82,28 @@ pub(super) async fn drop_types(
     }
     plan.execute(d, &what, cascade).await?;
     of_types.drop(d).await
+}
+
+/// Of a type that comes with an extension, a relation or another type: what messages call the two.
+pub(super) fn part_of(d: &DdlContext<'_>, name: &ObjectName) -> Result<Option<(String, String)>> {
+    let ((schema, name), path) = (object_name(d, name)?, &d.statement.settings.search_path);
+    let find = |name: &str| (d.catalog).resolve_type(d.database, path, schema.as_deref(), name);
+    let Some(named) = find(&name) else {
+        let element = name
+            .strip_prefix('_')
+            .and_then(find)
+            .map(|it| shown(d, &it));
+        return Ok(element.map(|it| (format!("{it}[]"), format!("type {it}"))));
+    };
+    let own = shown(d, &named);
+    let relation = relation_of_rows(&named.sql_type).and_then(|it| d.catalog.relation(it));
+    let whole = match d.catalog.extension(named.oid) {
+        Some(extension) => Some(format!("extension {}", extension.name)),
+        None => relation.map(|it| format!("{} {own}", it.kind())),
+    };
+    Ok(whole
+        .filter(|_| d.catalog.named_type(named.oid).is_none())
+        .map(|it| (own, it)))
 }
 
 fn shown(d: &DdlContext<'_>, named: &NamedType) -> String {

@@ -413,8 +413,10 @@ impl Binder<'_, '_> {
             _ => return None,
         };
         let Some(alias) = alias else {
-            // JSON_TABLE and its kin have a name that no text can use.
-            let name = name.filter(|it| !it.value.starts_with(syntax::MARK))?;
+            // JSON_TABLE and its kin have a name that no text can use, and so has ROWS FROM.
+            let name = name.filter(|it| {
+                !it.value.starts_with(syntax::MARK) && it.value != syntax::ROWS_FROM
+            })?;
             return Some(FromSource { name, columns });
         };
         let columns = columns.map(|mut columns| {

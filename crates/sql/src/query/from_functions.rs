@@ -36,7 +36,9 @@ impl Binder<'_> {
         // `trim(… FROM …)`, CAST and their kin stand alone in ROWS FROM.
         let form = match arguments {
             [ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(form))]
-                if is_rows_from && !matches!(form, ast::Expr::Function(_)) =>
+                if is_rows_from
+                    && !matches!(form, ast::Expr::Function(_))
+                    && syntax::defined_call(form).is_none() =>
             {
                 Some(form)
             }
@@ -45,7 +47,7 @@ impl Binder<'_> {
         let name = &match (form, arguments.first()) {
             (Some(form), _) => super::names::output_name(form),
             (_, Some(first)) if is_rows_from => {
-                super::names::function_label(call_in_rows_from(first)?.0)
+                super::names::function_label(&call_in_rows_from(first)?.0.name)
             }
             _ => super::names::function_label(function),
         };
@@ -237,8 +239,10 @@ impl Binder<'_> {
     fn rows_from(&mut self, calls: &[ast::FunctionArg], site: &Site<'_>) -> Result<SetColumns> {
         let mut all = SetColumns::new();
         for call in calls {
-            let (function, arguments) = call_in_rows_from(call)?;
-            let (columns, is_set) = self.function_columns(function, arguments, None, site)?;
+            let (call, definitions) = call_in_rows_from(call)?;
+            let (function, arguments) = (&call.name, super::routine_calls::arguments_of(call));
+            let (columns, is_set) =
+                self.function_columns(function, arguments, definitions.as_ref(), site)?;
             let is_alone = calls.len() == 1 && columns.len() == 1;
             for (name, mut value) in columns {
                 if !is_set {
@@ -352,13 +356,23 @@ impl Binder<'_> {
     }
 }
 
-fn call_in_rows_from(call: &ast::FunctionArg) -> Result<(&ast::ObjectName, &[ast::FunctionArg])> {
-    match call {
-        ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(ast::Expr::Function(call))) => {
-            Ok((&call.name, super::routine_calls::arguments_of(call)))
-        }
-        other => Err(Error::unsupported(format!("{other} within ROWS FROM"))),
-    }
+/// With its column definition list as an alias, where a function outside of ROWS FROM has it.
+fn call_in_rows_from(item: &ast::FunctionArg) -> Result<(&ast::Function, Option<ast::TableAlias>)> {
+    let refusal = || Error::unsupported(format!("{item} within ROWS FROM"));
+    let ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(whole)) = item else {
+        return Err(refusal());
+    };
+    let (call, columns) = syntax::defined_call(whole).unzip();
+    let ast::Expr::Function(call) = call.unwrap_or(whole) else {
+        return Err(refusal());
+    };
+    let alias = columns.map(|columns| ast::TableAlias {
+        explicit: true,
+        name: ast::Ident::new("record"),
+        columns,
+        at: None,
+    });
+    Ok((call, alias))
 }
 
 /// NULL for an array without elements, which Unnest keeps as a row when it is told to.

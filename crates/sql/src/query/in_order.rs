@@ -206,7 +206,7 @@ pub(super) async fn physical_plan(
     };
     let plan = super::array_keys::as_columns(plan)?;
     if !is_needed(&plan) {
-        return state.create_physical_plan(&plan).await;
+        return optimised(&plan, state).await;
     }
     let mut one_core = state.clone();
     one_core
@@ -214,7 +214,15 @@ pub(super) async fn physical_plan(
         .options_mut()
         .execution
         .target_partitions = 1;
-    one_core.create_physical_plan(&place(plan)?).await
+    optimised(&place(plan)?, &one_core).await
+}
+
+async fn optimised(plan: &LogicalPlan, state: &SessionState) -> DfResult<Arc<dyn ExecutionPlan>> {
+    let plan = super::constant_arrays::as_calls(state.optimize(plan)?)?;
+    state
+        .query_planner()
+        .create_physical_plan(&plan, state)
+        .await
 }
 
 /// Whether [`place`] has something to do.

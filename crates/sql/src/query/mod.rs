@@ -56,6 +56,7 @@ pub(crate) mod collations;
 pub mod columns;
 pub mod common_rows;
 pub(crate) mod comparisons;
+mod constant_arrays;
 mod counted;
 pub(crate) mod decode;
 mod decorrelation;

@@ -283,11 +283,9 @@ impl Parser<'_> {
         use sqlparser::ast::{FunctionArg, FunctionArgExpr};
         self.expect_all(&[K::Rows, K::From])?;
         let calls = self.in_parens(|p| {
-            let call = p.simple_expression()?;
-            if p.at(K::As) {
-                return Err(Error::unsupported(
-                    "a column definition list within ROWS FROM",
-                ));
+            let mut call = p.simple_expression()?;
+            if p.eat(K::As) {
+                call = super::with_definitions(call, &p.column_definitions()?);
             }
             Ok(FunctionArg::Unnamed(FunctionArgExpr::Expr(call)))
         })?;

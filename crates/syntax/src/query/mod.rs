@@ -1,5 +1,6 @@
 //! Queries (manual, chapter 7, and "SELECT").
 
+mod defined_call;
 mod from;
 mod join_alias;
 mod locks;
@@ -7,6 +8,7 @@ mod namesakes;
 mod select;
 mod traversal;
 
+pub use defined_call::{defined_call, with_definitions};
 pub(crate) use from::ONLY;
 pub use from::{ROWS_FROM, is_only, name_parts, relation_name};
 pub(crate) use join_alias::aliases_in_own_words;
