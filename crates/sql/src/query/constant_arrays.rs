@@ -1,7 +1,8 @@
 //! Constant arrays and records in select lists.
 //!
 //! DataFusion 55 takes a literal for a range of values from itself to itself, and fails if it cannot compare those two. It cannot
-//! where a struct has a list, as our arrays do. It asks when such a column meets a sort, so there they are calls without arguments.
+//! where a struct has a list, as our arrays do (`findings/datafusion-constant-struct-with-list.sh`).
+//! It asks when such a column meets a sort, so there they are calls without arguments.
 
 use crate::walk::WalkPlan;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
