@@ -61,7 +61,7 @@ pub async fn serve<S: Transport>(
         output,
     };
     let parameters = match opening {
-        Opening::Session(parameters) => parameters,
+        Opening::Session(parameters) => *parameters,
         Opening::Cancel { pid, secret } => {
             server.instance.cancel(pid, secret);
             return io.close().await;

@@ -32,7 +32,7 @@ const PROTOCOL_MINOR: u32 = 0;
 /// What the client wants of the connection.
 #[derive(Debug)]
 pub enum Opening {
-    Session(StartupParams),
+    Session(Box<StartupParams>),
     Cancel {
         pid: i32,
         secret: i32,
@@ -92,7 +92,7 @@ pub async fn open<S: Transport>(
             }
             _ => {
                 return match startup(&packet, output) {
-                    Ok(parameters) => Ok((stream, Opening::Session(parameters))),
+                    Ok(parameters) => Ok((stream, Opening::Session(Box::new(parameters)))),
                     Err(error) => Err(Refusal::Told(stream, error)),
                 };
             }

@@ -14,7 +14,7 @@ use logical::{Command, CreateSlot, SnapshotUse, StartReplication, position};
 use std::pin::pin;
 use std::sync::Arc;
 use txn::{Isolation, ReadScope};
-use types::{Datum, Error, Result, SqlState, SqlType};
+use types::{Datum, Error, Result, SqlState, SqlType, Timestamp};
 
 /// What comes of a command.
 pub enum Replicated {

@@ -543,7 +543,7 @@ impl Session {
 
     /// The same for the statement's next attempt. `false`: earlier statements have used the snapshot, so
     /// it stays.
-    async fn restart_statement(&mut self) -> Result<bool> {
+    pub(super) async fn restart_statement(&mut self) -> Result<bool> {
         let restarted = self.active_mut()?.txn.restart_statement().await?;
         self.catch_up().await?;
         Ok(restarted)
