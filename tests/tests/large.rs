@@ -72,23 +72,23 @@ async fn a_transaction_reads_changes_and_undoes_what_it_has_spilled() {
 #[tokio::test]
 async fn changes_by_joins_find_more_rows_than_fit_into_memory() {
     let (_, _store, mut one, _) = small_node().await;
-    one.ok(&format!("{TABLE}; INSERT INTO t {ROWS} WHERE g <= 1000"))
+    one.ok("CREATE TABLE t (id int PRIMARY KEY, pad text); INSERT INTO t SELECT generate_series(1, 6000)")
         .await;
     // Each row of the table is found twice, far apart.
-    let twice = "(SELECT g % 1000 + 1 AS id FROM generate_series(0, 1999) g) s";
-    let update =
-        format!("UPDATE t SET pad = repeat('y', 3000 + 0 * s.id) FROM {twice} WHERE t.id = s.id");
-    assert_eq!(one.ok(&update).await, ["UPDATE 1000"]);
+    let twice =
+        "(SELECT g % 6000 + 1 AS id, repeat('y', 200) AS pad FROM generate_series(0, 11999) g) s";
+    let update = format!("UPDATE t SET pad = s.pad FROM {twice} WHERE t.id = s.id");
+    assert_eq!(one.ok(&update).await, ["UPDATE 6000"]);
     let merge = |source: &str| {
         format!(
-            "MERGE INTO t USING {source} ON t.id = s.id WHEN MATCHED THEN UPDATE SET pad = t.pad || 'z' \
-             WHEN NOT MATCHED THEN INSERT (id, pad) VALUES (s.id, repeat('z', 3000))"
+            "MERGE INTO t USING {source} ON t.id = s.id WHEN MATCHED THEN UPDATE SET pad = s.pad \
+             WHEN NOT MATCHED THEN INSERT VALUES (s.id, s.pad)"
         )
     };
     assert_eq!(one.fails(&merge(twice)).await, "21000");
-    let half = "generate_series(501, 1500) s (id)";
+    let half = "(SELECT g AS id, 'z' AS pad FROM generate_series(5501, 6500) g) s";
     assert_eq!(one.ok(&merge(half)).await, ["MERGE 1000"]);
-    assert_eq!(one.ok("SELECT sum(length(pad)) FROM t").await, ["4500500"]);
+    assert_eq!(one.ok("SELECT sum(length(pad)) FROM t").await, ["1101000"]);
     let upsert = |keys: u32| {
         format!(
             "INSERT INTO t SELECT g % {keys} + 1 FROM generate_series(1, 1500) g \

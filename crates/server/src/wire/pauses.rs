@@ -70,6 +70,7 @@ impl Pauses {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::wire::socket::Socket;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::{TcpListener, TcpStream};
 
@@ -88,10 +89,10 @@ mod tests {
     async fn a_look_takes_nothing_and_sees_the_end() -> std::io::Result<()> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let mut client = TcpStream::connect(listener.local_addr()?).await?;
-        let (mut server, _) = listener.accept().await?;
+        let mut server = Socket::Tcp(listener.accept().await?.0);
         assert!(server.is_silent());
-        client.write_u8(7).await?;
-        server.readable().await?;
+        client.write_all(&[6, 7]).await?;
+        assert_eq!(server.read_u8().await?, 6);
         assert!(!server.is_silent());
         assert_eq!(server.read_u8().await?, 7);
         assert!(server.is_silent());

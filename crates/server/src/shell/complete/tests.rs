@@ -71,7 +71,7 @@ fn what_is_offered_follows_the_place_of_the_cursor() {
         ("set local phantom.p|", "priority"),
         ("show sea|", "search_path"),
         ("select 'from or|", ""),
-        ("\\wa|", "watch"),
+        ("\\wa|", "warn; watch"),
         ("\\d cu|", "customers"),
     ] {
         let cursor = text.find('|').expect("a cursor");
