@@ -72,8 +72,9 @@ impl DeferredChecks {
                         free.insert((set_for_deletions(planner, table)?, Backlog::default()))
                     }
                 };
-                if renumber(&mut check, old.get(table.oid)?, new.get(table.oid)?) {
-                    checks.push(check, txn)?;
+                match renumber(&mut check, old.get(table.oid)?, new.get(table.oid)?) {
+                    true => checks.push(check, txn)?,
+                    false => others.push(check, txn)?,
                 }
             }
             renewed.add(old, others);
@@ -131,7 +132,7 @@ fn table_of_key<'p>(
     }
 }
 
-/// Gives a check the number that its foreign key has in `new`. `false`: the key was dropped.
+/// Gives a check the number that its foreign key has in `new`. `false`: that lacks the key, as a partition does that was detached.
 fn renumber(check: &mut Pending, old: &Prepared, new: &Prepared) -> bool {
     let (number, key) = match check {
         Pending::Parent { key, .. } => {
