@@ -48,6 +48,12 @@ pub(crate) fn reserved_connections(max_connections: usize) -> usize {
     (max_connections / 10).min(3)
 }
 
+/// The process ids that the sessions of a node can have.
+pub(crate) fn pids_of(node: u64) -> std::ops::Range<i32> {
+    let first = (node % (i32::MAX / PIDS_PER_NODE) as u64) as i32 * PIDS_PER_NODE;
+    first..first + PIDS_PER_NODE
+}
+
 #[derive(Clone, Debug)]
 pub struct InstanceOptions {
     /// Memory of queries: hash tables, sorts. Bytes.
@@ -262,7 +268,7 @@ impl Instance {
     /// The node's number, followed by six digits that no other session of the node has.
     pub(crate) fn new_pid(&self) -> i32 {
         let node = self.peers.get().map_or(0, |peers| peers.own_node().0);
-        let first = (node % (i32::MAX / PIDS_PER_NODE) as u64) as i32 * PIDS_PER_NODE;
+        let first = pids_of(node).start;
         loop {
             let number = self
                 .next_pid
@@ -415,7 +421,7 @@ impl Instance {
             .any(|role| role.can_login && role.password.is_some())
     }
 
-    /// A cancel request: ignored unless the secret is right.
+    /// A cancel request for a session of this node: ignored unless the secret is right.
     pub fn cancel(&self, pid: i32, secret: i32) {
         let sessions = self.sessions.lock();
         if let Some(entry) = sessions.get(&pid).filter(|entry| entry.secret == secret) {

@@ -5,7 +5,7 @@ mod sequences;
 pub(crate) mod snapshots;
 pub mod survey;
 
-use crate::instance::Instance;
+use crate::instance::{Instance, pids_of};
 use crate::monitor::{Ask, Report};
 use bytes::Bytes;
 use futures::future::{Either, join, join_all, select};
@@ -58,6 +58,18 @@ enum Question {
     /// Advisory locks have a new lease.
     Reclaim,
     Monitor(Ask),
+    /// A client's cancel request.
+    Cancel {
+        pid: i32,
+        secret: i32,
+    },
+}
+
+impl Question {
+    fn request(self) -> Bytes {
+        let json = serde_json::to_vec(&self).expect("a question is plain data");
+        Bytes::from([&[ASKED], &json[..]].concat())
+    }
 }
 
 /// The other nodes.
@@ -120,9 +132,30 @@ impl Instance {
     }
 
     /// [`Instance::signal`] at the node that has the session.
-    pub(crate) async fn signal_anywhere(self: &Arc<Self>, pid: i32, ends: bool) {
+    pub(crate) async fn signal_anywhere(&self, pid: i32, ends: bool) {
         if !self.signal(pid, ends) {
-            self.ask_all(Question::Signal { pid, ends }, PATIENCE).await;
+            self.ask_gateway_of(pid, Question::Signal { pid, ends })
+                .await;
+        }
+    }
+
+    /// [`Instance::cancel`] at the node that has the session: a cancel request has a connection of its own, which a load balancer
+    /// gives to any node. Close that only afterwards, or the request might meet the client's next statement.
+    pub async fn cancel_anywhere(&self, pid: i32, secret: i32) {
+        self.cancel(pid, secret);
+        self.ask_gateway_of(pid, Question::Cancel { pid, secret })
+            .await;
+    }
+
+    /// Does nothing for a process id of this node.
+    async fn ask_gateway_of(&self, pid: i32, question: Question) {
+        let mut nodes = self
+            .peers
+            .get()
+            .map_or_else(Vec::new, |it| it.other_nodes());
+        nodes.retain(|node| pids_of(node.0).contains(&pid));
+        for node in nodes {
+            self.call_peer(node, question.request()).await;
         }
     }
 
@@ -132,6 +165,7 @@ impl Instance {
             Question::Signal { pid, ends } => {
                 self.signal(pid, ends);
             }
+            Question::Cancel { pid, secret } => self.cancel(pid, secret),
             Question::Monitor(ask) => {
                 return Survey {
                     report: self.report(ask),
@@ -150,8 +184,7 @@ impl Instance {
 
     /// This node, and the others that answer in time.
     async fn ask_all(self: &Arc<Self>, question: Question, patience: Duration) -> Survey {
-        let json = serde_json::to_vec(&question).expect("a question is plain data");
-        let request = Bytes::from([&[ASKED], &json[..]].concat());
+        let request = question.request();
         let mut calls = Vec::new();
         if let Some(peers) = self.peers.get() {
             for node in peers.other_nodes() {

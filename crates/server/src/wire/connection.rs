@@ -63,7 +63,7 @@ pub async fn serve<S: Transport>(
     let parameters = match opening {
         Opening::Session(parameters) => *parameters,
         Opening::Cancel { pid, secret } => {
-            server.instance.cancel(pid, secret);
+            server.instance.cancel_anywhere(pid, secret).await;
             return io.close().await;
         }
         Opening::Closed => return,
@@ -118,7 +118,9 @@ pub async fn turn_away<S: Transport>(
             };
             refuse(&mut io, &error).await;
         }
-        Ok(Ok((_, Opening::Cancel { pid, secret }))) => server.instance.cancel(pid, secret),
+        Ok(Ok((_open, Opening::Cancel { pid, secret }))) => {
+            server.instance.cancel_anywhere(pid, secret).await;
+        }
         _ => {}
     }
 }

@@ -114,3 +114,43 @@ async fn advisory_locks_outlive_their_lease_holder_and_end_with_their_session() 
     tokio::join!(run(&waiter, "SELECT pg_advisory_lock(1)"), story);
     assert!(!holds(&rival, "pg_try_advisory_lock(1)").await);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cancel_request_and_drop_database_reach_the_sessions_of_other_nodes() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let nodes = three_nodes(folder.path()).await;
+    let admin = nodes[0].connect().await;
+    run(&admin, "CREATE USER ann CREATEDB").await;
+    run(&admin, "CREATE DATABASE shop OWNER ann").await;
+    let url = format!("postgres://phantom@{}/shop", nodes[1].sql);
+    let connected = tokio_postgres::connect(&url, NoTls).await;
+    let (shop, connection) = connected.expect("a login");
+    let connection = tokio::spawn(connection);
+
+    let cancel = async {
+        let running =
+            "SELECT count(*) FROM pg_stat_activity WHERE datname = 'shop' AND state = 'active'";
+        until(&admin, running, 1).await;
+        let socket = tokio::net::TcpStream::connect(nodes[2].sql.to_string()).await;
+        let token = shop.cancel_token();
+        let sent = token.cancel_query_raw(socket.expect("a socket"), NoTls);
+        sent.await.expect("a cancel request");
+    };
+    let (answer, ()) = tokio::join!(shop.batch_execute("SELECT pg_sleep(60)"), cancel);
+    assert_eq!(state(&answer.expect_err("it is canceled")), "57014");
+
+    let ann = log_in(&nodes[2], "ann").await.expect("a login");
+    let (dropped, renamed) = tokio::join!(
+        admin.batch_execute("DROP DATABASE shop"),
+        ann.batch_execute("ALTER DATABASE shop RENAME TO old")
+    );
+    assert_eq!(state(&dropped.expect_err("it is in use")), "55006");
+    assert_eq!(state(&renamed.expect_err("it is in use")), "55006");
+    let force = "DROP DATABASE shop WITH (FORCE)";
+    let forced = ann.batch_execute(force).await;
+    assert_eq!(state(&forced.expect_err("a superuser's session")), "42501");
+    run(&shop, "CREATE TABLE t (a int)").await;
+    run(&shop, "BEGIN; INSERT INTO t VALUES (1)").await;
+    run(&admin, force).await;
+    assert_eq!(last_words(connection).await, "57P01");
+}

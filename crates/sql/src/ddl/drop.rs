@@ -1,4 +1,4 @@
-//! DROP of tables, views, indexes, sequences, schemas, roles and databases, with what depends on
+//! DROP of tables, views, indexes, sequences, schemas and roles, with what depends on
 //! them.
 
 use super::context::{DdlContext, gone, is_built_in_schema, schema_missing, wrong_kind};
@@ -81,12 +81,6 @@ pub(super) async fn drop_objects(
                 super::role::drop_role(d, &simple_name(name)?, if_exists).await?;
             }
             Ok("DROP ROLE")
-        }
-        ObjectType::Database => {
-            for name in names {
-                super::namespace::drop_database(d, &simple_name(name)?, if_exists).await?;
-            }
-            Ok("DROP DATABASE")
         }
         other => Err(Error::unsupported(format!("DROP {other}"))),
     }

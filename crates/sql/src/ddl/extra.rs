@@ -148,6 +148,20 @@ async fn run(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Result<Strin
             .await?;
             "CREATE DATABASE"
         }
+        ExtraStatement::DropDatabase {
+            name,
+            if_exists,
+            force,
+        } => {
+            Box::pin(namespace::drop_database(
+                d,
+                &ident(name),
+                *if_exists,
+                *force,
+            ))
+            .await?;
+            "DROP DATABASE"
+        }
         ExtraStatement::AlterDatabase {
             name,
             rename,
@@ -208,6 +222,7 @@ pub(super) async fn alter_database(
         }
         let new = ident(new);
         d.claim_name(NameKind::Database, 0, &new, oid).await?;
+        Box::pin(super::database_use::require_unused(d, &database)).await?;
         d.free_name(NameKind::Database, 0, &database.name).await?;
         database.name = new;
     }

@@ -44,6 +44,7 @@ mod constraints;
 mod context;
 mod create_table;
 mod database;
+mod database_use;
 mod definition_types;
 mod domain;
 mod drop;

@@ -119,23 +119,12 @@ pub(super) async fn alter_schema(
     Ok("ALTER SCHEMA")
 }
 
-async fn refuse_with_prepared(d: &mut DdlContext<'_>, oid: ObjectId, name: &str) -> Result<()> {
-    let all = txn::two_phase::all(&*d.statement.view.shards).await?;
-    let own = all.iter().filter(|(_, it)| it.origin.database == oid);
-    let detail = match own.count() {
-        0 => return Ok(()),
-        1 => "There is 1 prepared transaction using the database.".to_owned(),
-        count => format!("There are {count} prepared transactions using the database."),
-    };
-    let message = format!("database \"{name}\" is being accessed by other users");
-    Err(Error::new(SqlState::OBJECT_IN_USE, message).detail(detail))
-}
-
-/// Drops a database with everything in it. That nobody is connected to it is the session's to check.
+/// Drops a database with everything in it. `force`: its sessions are ended; otherwise it must have none.
 pub(super) async fn drop_database(
     d: &mut DdlContext<'_>,
     name: &str,
     if_exists: bool,
+    force: bool,
 ) -> Result<()> {
     let Some(database) = d.catalog.database_by_name(name).cloned() else {
         if !if_exists {
@@ -157,7 +146,11 @@ pub(super) async fn drop_database(
         ));
     }
     d.must_own(database.owner, "database", name)?;
-    refuse_with_prepared(d, database.oid, name).await?;
+    // Before any lock, which one of those sessions may hold.
+    match force {
+        true => super::database_use::end_sessions(d, &database).await?,
+        false => super::database_use::require_unused(d, &database).await?,
+    }
     let database = d.lock_database(database.oid).await?;
     // Temporary objects of sessions that have just ended are being dropped in the background, under their schema's lock.
     let schemas: Vec<ObjectId> = d.catalog.schemas(database.oid).map(|it| it.oid).collect();

@@ -2,7 +2,7 @@
 
 use super::define::{Definitions, int4, int8, oid, out_of_range, text_array};
 use super::{Registry, Volatility};
-use crate::access::{denied, roles};
+use crate::access::denied;
 use crate::context::StatementContext;
 use crate::monitor::functions::{reset_statements, reset_uses, reset_uses_of};
 use crate::peers::survey::Survey;
@@ -144,15 +144,11 @@ fn signal(context: &StatementContext, pid: i32, ends: bool, wait_millis: u64) ->
         context.effects.warn(Error::new(SqlState::WARNING, message));
         Ok(Datum::Bool(false))
     };
-    let Some(role) = survey(context, function)?
-        .session(pid)
-        .map(|session| session.role)
-    else {
+    let survey = survey(context, function)?;
+    let Some(target) = survey.session(pid) else {
         return failed(format!("PID {pid} is not a PostgreSQL backend process"));
     };
-    let rights = context.rights();
-    let may = rights.inherits(role) || rights.inherits(roles::SIGNAL_BACKEND);
-    if !may || rights.of(role).is_superuser && !rights.is_superuser {
+    if !target.takes_signals_of(context.rights()) {
         return Err(denied(format!("permission denied to {act}")));
     }
     let (instance, session) = context.effects.session()?;

@@ -1,6 +1,7 @@
 //! The sessions and locks of all nodes at about one moment. A lock is known to its lease holder, by the name of its transaction,
 //! and that name to the session's node.
 
+use crate::access::{Rights, roles};
 use crate::catalog::descriptor::ObjectId;
 use crate::instance::Instance;
 use crate::session::activity::Activity;
@@ -34,6 +35,14 @@ pub struct SessionLine {
     /// The timestamps of the snapshots that its transaction has exported.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub exported: Vec<u64>,
+}
+
+impl SessionLine {
+    /// Whether a role may cancel its statement, or end it.
+    pub(crate) fn takes_signals_of(&self, rights: Rights<'_>) -> bool {
+        (rights.inherits(self.role) || rights.inherits(roles::SIGNAL_BACKEND))
+            && (rights.is_superuser || !rights.of(self.role).is_superuser)
+    }
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -16,7 +16,7 @@
 mod acting;
 pub mod activity;
 mod admission;
-mod analyser;
+pub(crate) mod analyser;
 mod analyze;
 mod backup;
 mod channels;
@@ -278,6 +278,16 @@ impl Session {
     /// The wire layer failed while it streamed rows: the transaction is as after any error.
     pub fn fail(&mut self) {
         self.end_turn();
+        if self
+            .instance
+            .catalog
+            .current()
+            .database(self.database_oid)
+            .is_none()
+        {
+            // DROP DATABASE has missed this session. A pool would keep it, and all its statements would fail.
+            self.shared.end.cancel();
+        }
         match &mut self.active {
             Some(active) if active.state == BlockState::Block => match active.fail() {
                 0 => self.shared.advisory.end_transaction(),

@@ -1,6 +1,6 @@
 //! DROP.
 
-use super::{define, foreign};
+use super::{ExtraStatement, define, define_extra, foreign};
 use crate::keywords::Keyword as K;
 use crate::lexer::{Symbol, TokenKind};
 use crate::parser::Parser;
@@ -27,7 +27,7 @@ impl Parser<'_> {
             K::Type => ObjectType::Type,
             K::Domain => return self.drop_domain(),
             K::Collation => return self.drop_collation(),
-            K::Database => ObjectType::Database,
+            K::Database => return self.drop_database(),
             K::Role | K::Group => ObjectType::Role,
             K::Owned => return self.drop_owned(),
             K::Policy => return self.drop_policy(),
@@ -44,20 +44,12 @@ impl Parser<'_> {
         let if_exists = self.if_exists();
         let names = match kind {
             ObjectType::Role | ObjectType::User => self.list(|p| Ok(vec![p.role()?].into()))?,
-            ObjectType::Database => vec![vec![self.column_id()?].into()],
             ObjectType::Type => self.list(Self::dropped_type)?,
             _ => self.list(Self::any_name)?,
         };
         let (mut cascade, mut restrict) = (false, false);
         match kind {
             ObjectType::Role | ObjectType::User => {}
-            // Sessions that use the database never keep it from going.
-            ObjectType::Database => {
-                let with = self.eat(K::With);
-                if with || self.at(Symbol::LeftParen) {
-                    self.in_parens(|p| p.expect(K::Force).map(drop))?;
-                }
-            }
             _ => match self.eat_any(&[K::Cascade, K::Restrict]) {
                 Some(K::Cascade) => cascade = true,
                 Some(_) => restrict = true,
@@ -73,6 +65,21 @@ impl Parser<'_> {
             purge: false,
             temporary: false,
             table: None,
+        }))
+    }
+
+    fn drop_database(&mut self) -> Result<Statement> {
+        self.next();
+        let if_exists = self.if_exists();
+        let name = self.column_id()?;
+        let force = self.eat(K::With) || self.at(Symbol::LeftParen);
+        if force {
+            self.in_parens(|p| p.expect(K::Force).map(drop))?;
+        }
+        Ok(define_extra(ExtraStatement::DropDatabase {
+            name,
+            if_exists,
+            force,
         }))
     }
 

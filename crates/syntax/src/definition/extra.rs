@@ -107,6 +107,12 @@ pub enum ExtraStatement {
         template: Option<Ident>,
         options: DatabaseOptions,
     },
+    DropDatabase {
+        name: Ident,
+        if_exists: bool,
+        /// Its sessions are ended.
+        force: bool,
+    },
     AlterDatabaseOptions {
         name: Ident,
         options: DatabaseOptions,

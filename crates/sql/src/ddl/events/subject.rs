@@ -76,7 +76,7 @@ fn of_tree(statement: &ast::Statement) -> Option<Subject> {
         S::AlterTable(alter) => naming("ALTER TABLE", [&alter.name]),
         S::DropExtension(_) => tagged("DROP EXTENSION"),
         S::Drop {
-            object_type: ObjectType::Role | ObjectType::User | ObjectType::Database,
+            object_type: ObjectType::Role | ObjectType::User,
             ..
         } => return None,
         S::Drop {
@@ -142,6 +142,7 @@ fn of_extra(statement: &ExtraStatement) -> Option<Subject> {
         E::CreateRole { .. }
         | E::AlterRole { .. }
         | E::CreateDatabase { .. }
+        | E::DropDatabase { .. }
         | E::AlterDatabaseOptions { .. }
         | E::AlterDatabase { .. } => return None,
     })
