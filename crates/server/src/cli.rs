@@ -141,7 +141,7 @@ pub struct StartArgs {
     #[arg(long, value_name = "SIZE", env = "PHANTOMDB_COLUMN_CACHE_SIZE")]
     pub column_cache_size: Option<Bytes>,
 
-    /// Memory for running statements and buffered writes [default: 4GiB]
+    /// Memory for running statements and buffered writes [default: half of the machine's or container's, at most 4GiB]
     #[arg(long, value_name = "SIZE", env = "PHANTOMDB_MEMORY_LIMIT")]
     pub memory_limit: Option<Bytes>,
 

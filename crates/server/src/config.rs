@@ -31,6 +31,7 @@ const BESIDE_COLUMN_CACHE_BYTES: usize = 512 << 20;
 pub(crate) const CACHES_DIVISOR: u64 = 8;
 /// Memory of statements that sort, join or aggregate, and of buffered writes, all together.
 const DEFAULT_MEMORY_LIMIT: Bytes = Bytes(4 << 30);
+const LEAST_MEMORY_LIMIT: Bytes = Bytes(64 << 20);
 /// PostgreSQL's default is 100; a session here is a task, not a process.
 const DEFAULT_MAX_CONNECTIONS: usize = 1000;
 /// How far back a snapshot may reach.
@@ -197,7 +198,17 @@ impl Config {
             Some(path) => File::read(path)?,
             None => File::default(),
         };
-        Config::merge(args, file)
+        Ok(Config::merge(args, file)?.fitted(crate::usage::machine_memory()))
+    }
+
+    /// A memory limit that was not given is at most half of what the machine or container has. The rest is for the caches, the
+    /// program and the store.
+    fn fitted(mut self, machine_bytes: Option<u64>) -> Config {
+        if let Some(bytes) = machine_bytes.filter(|_| !self.is_memory_limit_given) {
+            self.memory_limit_bytes =
+                (bytes / 2).clamp(LEAST_MEMORY_LIMIT.0, DEFAULT_MEMORY_LIMIT.0);
+        }
+        self
     }
 
     fn merge(args: &StartArgs, mut file: File) -> Result<Config, ConfigError> {
@@ -336,7 +347,7 @@ impl Config {
         if self.cache_bytes < 1 << 20 {
             return Err(ConfigError::TooSmall("cache-size", "1MiB"));
         }
-        if self.memory_limit_bytes < 64 << 20 {
+        if self.memory_limit_bytes < LEAST_MEMORY_LIMIT.0 {
             return Err(ConfigError::TooSmall("memory-limit", "64MiB"));
         }
         let finds_others = self.cluster.lan || !self.cluster.join.is_empty();
@@ -550,6 +561,20 @@ mod tests {
         assert_eq!(mebibytes("", None), 512 - 64);
         assert_eq!(mebibytes("memory-limit = '512MiB'", Some(16 << 30)), 0);
         assert_eq!(mebibytes("row-cache-size = '1MiB'", Some(16 << 30)), 1);
+    }
+
+    #[test]
+    fn the_default_memory_limit_fits_a_small_machine() {
+        for (file, machine, mebibytes) in [
+            ("", Some(1 << 30), 512),
+            ("", Some(64 << 30), 4096),
+            ("", None, 4096),
+            ("memory-limit = '800MiB'", Some(1 << 30), 800),
+        ] {
+            let file = toml::from_str(file).expect("a good file");
+            let config = Config::merge(&StartArgs::default(), file).expect("good settings");
+            assert_eq!(config.fitted(machine).memory_limit_bytes >> 20, mebibytes);
+        }
     }
 
     #[test]

@@ -62,11 +62,7 @@ pub struct Pages {
 }
 
 /// Answers until `stop` turns true.
-pub async fn serve(
-    listener: TcpListener,
-    pages: Pages,
-    mut stop: watch::Receiver<bool>,
-) -> std::io::Result<()> {
+pub async fn serve(listener: TcpListener, pages: Pages, stop: watch::Receiver<bool>) {
     let mut router = Router::new()
         .route("/health", get(health))
         .route("/ready", get(is_ready))
@@ -83,18 +79,20 @@ pub async fn serve(
     }
     let prometheus = pages.prometheus.clone();
     let console = pages.console.clone();
-    let port = Port::new(listener, console.as_ref().map(|it| Arc::clone(&it.0)));
+    let server = console.as_ref().map(|it| Arc::clone(&it.0));
     let mut router: Router = router.with_state(Arc::new(pages));
     if let Some((server, compute)) = console {
         router = router.merge(crate::console::routes(server, compute));
     }
-    axum::serve(port, router.into_make_service_with_connect_info::<Peer>())
-        .with_graceful_shutdown(async move {
-            while timeout(UPKEEP, stop.wait_for(|stop| *stop)).await.is_err() {
-                prometheus.run_upkeep();
-            }
-        })
-        .await
+    let port = Port {
+        router,
+        server,
+        stop,
+    };
+    let mut serving = std::pin::pin!(port.serve(listener));
+    while timeout(UPKEEP, &mut serving).await.is_err() {
+        prometheus.run_upkeep();
+    }
 }
 
 /// The process is up and its runtime answers.

@@ -30,6 +30,7 @@ mod lone_session;
 pub mod memory;
 pub mod metrics;
 pub mod node_list;
+mod open_files;
 pub mod operate;
 pub mod otlp;
 pub mod phase;

@@ -5,8 +5,9 @@ mod socket_file;
 pub use socket_file::{SocketFile, socket_path};
 
 use crate::compute::Compute;
+use crate::open_files::Shares;
 use crate::phase::Phase;
-use crate::wire::socket::Socket;
+use crate::wire::socket::{Socket, prepare_for_client};
 use crate::wire::{WireServer, connection};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,10 +15,6 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
-
-/// Most sockets in any state beyond those of sessions: clients that are starting, cancel requests.
-/// One more is closed at once, so that strangers cannot exhaust the process's file descriptors.
-const SPARE_SOCKETS: usize = 256;
 
 /// How long running statements may take to finish once the node stops.
 pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -44,9 +41,7 @@ impl Listener {
             accepted = by_file => Ok((Socket::Unix(accepted?.0), None)),
             accepted = self.tcp.accept() => {
                 let (stream, peer) = accepted?;
-                if let Err(error) = stream.set_nodelay(true) {
-                    tracing::debug!(%error, "TCP_NODELAY");
-                }
+                prepare_for_client(&stream);
                 Ok((Socket::Tcp(stream), Some(peer)))
             }
         }
@@ -61,8 +56,9 @@ pub async fn serve(
     mut phase: watch::Receiver<Phase>,
     compute: Compute,
 ) {
+    // One more is closed at once.
     let sockets = Arc::new(Semaphore::new(
-        server.slots.available_permits() + SPARE_SOCKETS,
+        server.slots.available_permits() + Shares::of_process().starting,
     ));
     let mut connections = JoinSet::new();
     let each = phase.clone();

@@ -316,8 +316,16 @@ pub(crate) struct ProcessStat {
 
 /// The kernel's clock ticks per second in `/proc`; fixed at 100 for user space on Linux.
 const TICKS_PER_SECOND: f64 = 100.0;
-/// `/proc/self/stat` counts resident memory in pages.
-const PAGE_BYTES: u64 = 4096;
+
+/// `/proc/self/stat` counts resident memory in pages, which have up to 64 KiB on arm64.
+#[expect(
+    unsafe_code,
+    reason = "the standard library does not tell the size of a page"
+)]
+fn page_bytes() -> u64 {
+    // SAFETY: it takes no pointer, and changes nothing.
+    unsafe { libc::sysconf(libc::_SC_PAGESIZE) as u64 }
+}
 
 impl ProcessStat {
     pub(crate) fn read() -> Option<Self> {
@@ -331,7 +339,7 @@ impl ProcessStat {
         Some(ProcessStat {
             cpu_seconds: (number(11)? + number(12)?) as f64 / TICKS_PER_SECOND,
             threads: number(17)?,
-            resident_bytes: number(21)? * PAGE_BYTES,
+            resident_bytes: number(21)? * page_bytes(),
         })
     }
 }
@@ -349,7 +357,7 @@ mod tests {
             Some(ProcessStat {
                 cpu_seconds: 2.0,
                 threads: 7,
-                resident_bytes: 256 * 4096
+                resident_bytes: 256 * page_bytes()
             })
         );
         assert_eq!(ProcessStat::parse("nonsense"), None);

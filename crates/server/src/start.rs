@@ -4,6 +4,7 @@
 //! config ─► folder locked, log replayed ─► SQL instance ─► listeners ─► one line: ready
 //! SIGTERM, SIGINT ─► no more accepts ─► idle sessions told (57P01), statements finish (bounded)
 //!                 ─► store synced ─► exit 0
+//! SIGHUP ─► the log file is opened again
 //! store failed (a disk that lies or breaks) ─► the same, with the reason and exit 1
 //! ```
 
@@ -16,6 +17,7 @@ use crate::event_feed::EventFeed;
 use crate::http::{self, MoreMetrics, Pages, Readiness};
 use crate::listener::{self, Listener, SocketFile, socket_path};
 use crate::metrics::{self, BackupMetrics, ProcessMetrics, WireMetrics};
+use crate::open_files::{self, Shares};
 use crate::otlp::{self, Exporter};
 use crate::phase::{self, Phase};
 use crate::rpc::RpcTls;
@@ -92,7 +94,16 @@ pub enum StartError {
 }
 
 /// Runs a node until it is told to stop.
-pub fn run(config: Config) -> Result<(), StartError> {
+pub fn run(mut config: Config) -> Result<(), StartError> {
+    open_files::raise_limit();
+    let sessions = Shares::of_process().sessions;
+    if config.max_connections > sessions {
+        tracing::warn!(
+            "the limit of open files allows {sessions} sessions, not {}: raise it (ulimit -Hn) to twice --max-connections",
+            config.max_connections
+        );
+        config.max_connections = sessions;
+    }
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .thread_name("phantom")
         .thread_stack_size(WORKER_STACK_BYTES)
@@ -118,6 +129,7 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
     let started = Instant::now();
     // Before anything that can take long, so that a signal during it is not lost.
     let mut stop = StopSignals::listen(config.until_stdin_ends)?;
+    crate::logging::reopen_on_hangup()?;
     let prometheus = metrics::install()?;
     let tls = match &config.tls {
         Some((certificate, key)) => Some(Tls::load(
@@ -229,7 +241,7 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
             stats: None,
             console: Some((Arc::clone(&server), compute.clone())),
         };
-        serve_http(listener, pages, draining.clone())
+        tokio::spawn(http::serve(listener, pages, draining.clone()))
     });
     let sql = tokio::spawn(listener::serve(sql_listener, server, phases, compute));
     let registered = tokio::spawn(store.take_part(node.addresses.clone()));
@@ -341,6 +353,7 @@ async fn open(
     let options = FjallOptions {
         cache_bytes: config.cache_bytes,
         row_cache_bytes: config.row_cache_bytes(crate::usage::machine_memory()),
+        open_tables: Shares::of_process().tables,
         on_sync_thread: compute::interrupt_others,
         may_defer: crate::shared_loop::is_lent,
         ..FjallOptions::default()
@@ -489,18 +502,6 @@ async fn bind(address: SocketAddr) -> Result<TcpListener, StartError> {
     TcpListener::bind(address)
         .await
         .map_err(|source| StartError::Listen { address, source })
-}
-
-fn serve_http(
-    listener: TcpListener,
-    pages: Pages,
-    stop: watch::Receiver<bool>,
-) -> tokio::task::JoinHandle<()> {
-    tokio::spawn(async move {
-        if let Err(error) = http::serve(listener, pages, stop).await {
-            tracing::error!(%error, "HTTP ended");
-        }
-    })
 }
 
 fn more_metrics(instance: &Arc<Instance>, expiries: Expiries) -> MoreMetrics {

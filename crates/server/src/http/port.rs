@@ -1,29 +1,32 @@
 //! One port for HTTP and HTTPS. Health checks and scrapers go on as they are when a node gets a certificate, and
 //! a browser can keep its password to itself. The first byte of a connection tells which it is.
+//!
+//! Connections are bounded. At the bound the oldest one is closed, not the new one: `/health` must answer all the same.
 
+use crate::open_files::Shares;
 use crate::wire::WireServer;
+use crate::wire::socket::prepare_for_client;
 use crate::wire::stream::Stream;
-use axum::extract::connect_info::Connected;
-use axum::serve::{IncomingStream, Listener};
+use axum::Router;
+use axum::extract::ConnectInfo;
+use axum::serve::Listener;
+use hyper::service::{Service, service_fn};
+use hyper_util::rt::TokioIo;
+use hyper_util::service::TowerToHyperService;
 use sql::session::activity::Encryption;
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinSet;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
 
-/// From accept to the first byte, or to the end of the handshake.
-const OPENING_TIMEOUT: Duration = Duration::from_secs(20);
-/// Most connections in that state. Further ones are taken to be plain, so that `/health` answers all the same.
-const MAX_OPENING: usize = 256;
-
-type Opened = (Stream<TcpStream>, SocketAddr);
-
+#[derive(Clone)]
 pub struct Port {
-    listener: TcpListener,
+    pub router: Router,
     /// Whose certificate is offered.
-    server: Option<Arc<WireServer>>,
-    opening: JoinSet<Option<Opened>>,
+    pub server: Option<Arc<WireServer>>,
+    pub stop: watch::Receiver<bool>,
 }
 
 /// The other end of a connection.
@@ -34,60 +37,64 @@ pub struct Peer {
 }
 
 impl Port {
-    pub fn new(listener: TcpListener, server: Option<Arc<WireServer>>) -> Port {
-        Port {
-            listener,
-            server: server.filter(|server| server.tls.is_some()),
-            opening: JoinSet::new(),
-        }
-    }
-}
-
-impl Listener for Port {
-    type Io = Stream<TcpStream>;
-    type Addr = SocketAddr;
-
-    async fn accept(&mut self) -> Opened {
+    /// Accepts until `stop` turns true. Requests that have begun by then are still answered.
+    pub async fn serve(mut self, mut listener: TcpListener) {
+        let most = Shares::of_process().http;
+        let mut connections = VecDeque::<JoinHandle<()>>::new();
         loop {
             let (stream, address) = tokio::select! {
-                accepted = Listener::accept(&mut self.listener) => accepted,
-                Some(opened) = self.opening.join_next() => match opened {
-                    Ok(Some(opened)) => return opened,
-                    _ => continue,
-                },
+                accepted = Listener::accept(&mut listener) => accepted,
+                () = self.stopped() => return,
             };
-            let has_room = self.opening.len() < MAX_OPENING;
-            let Some(server) = self.server.clone().filter(|_| has_room) else {
-                return (Stream::Plain(stream), address);
-            };
-            self.opening.spawn(async move {
-                let opened = tokio::time::timeout(OPENING_TIMEOUT, open(stream, &server));
-                Some((opened.await.ok()??, address))
-            });
+            connections.retain(|it| !it.is_finished());
+            if connections.len() >= most
+                && let Some(oldest) = connections.pop_front()
+            {
+                oldest.abort();
+                // Its socket is closed only then.
+                let _ = oldest.await;
+            }
+            connections.push_back(tokio::spawn(self.clone().converse(stream, address)));
         }
     }
 
-    fn local_addr(&self) -> std::io::Result<SocketAddr> {
-        self.listener.local_addr()
+    async fn stopped(&mut self) {
+        let _ = self.stop.wait_for(|stop| *stop).await;
     }
-}
 
-async fn open(stream: TcpStream, server: &WireServer) -> Option<Stream<TcpStream>> {
-    let mut first = [0];
-    stream.peek(&mut first).await.ok()?;
-    if first != [crate::tls::HANDSHAKE] {
-        return Some(Stream::Plain(stream));
-    }
-    let tls = server.tls.as_ref()?.current();
-    let encrypted = tls.https_acceptor.accept(stream).await.ok()?;
-    Some(Stream::Tls(Box::new(encrypted.into())))
-}
-
-impl Connected<IncomingStream<'_, Port>> for Peer {
-    fn connect_info(stream: IncomingStream<'_, Port>) -> Self {
-        Peer {
-            address: *stream.remote_addr(),
-            encryption: stream.io().encryption(),
+    async fn converse(mut self, stream: TcpStream, address: SocketAddr) {
+        prepare_for_client(&stream);
+        let Some(stream) = self.open(stream).await else {
+            return;
+        };
+        let encryption = stream.encryption();
+        let peer = Peer {
+            address,
+            encryption,
+        };
+        let router = TowerToHyperService::new(self.router.clone());
+        let service = service_fn(move |mut request: hyper::Request<hyper::body::Incoming>| {
+            request.extensions_mut().insert(ConnectInfo(peer.clone()));
+            router.call(request)
+        });
+        let http = hyper::server::conn::http1::Builder::new();
+        let mut connection = std::pin::pin!(http.serve_connection(TokioIo::new(stream), service));
+        // Its errors are the client's.
+        tokio::select! {
+            _ = connection.as_mut() => return,
+            () = self.stopped() => connection.as_mut().graceful_shutdown(),
         }
+        let _ = connection.await;
+    }
+
+    async fn open(&self, stream: TcpStream) -> Option<Stream<TcpStream>> {
+        let mut first = [0];
+        stream.peek(&mut first).await.ok()?;
+        let tls = self.server.as_ref().and_then(|server| server.tls.as_ref());
+        let Some(tls) = tls.filter(|_| first == [crate::tls::HANDSHAKE]) else {
+            return Some(Stream::Plain(stream));
+        };
+        let encrypted = tls.current().https_acceptor.accept(stream).await.ok()?;
+        Some(Stream::Tls(Box::new(encrypted.into())))
     }
 }

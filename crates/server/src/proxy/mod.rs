@@ -99,7 +99,7 @@ const LEFTOVERS_TIMEOUT: Duration = Duration::from_secs(1);
 pub fn run(args: &ProxyArgs) -> Result<ExitCode, String> {
     crate::logging::install(&args.log, &args.log_output)?;
     let options = Options::new(args)?;
-    options::raise_file_limit();
+    crate::open_files::raise_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .thread_name("proxy")
         .enable_all()
@@ -113,6 +113,7 @@ pub fn run(args: &ProxyArgs) -> Result<ExitCode, String> {
 async fn run_proxy(options: Options) -> Result<(), String> {
     let started = Instant::now();
     let mut stop = StopSignals::listen(options.until_stdin_ends).map_err(|e| e.to_string())?;
+    crate::logging::reopen_on_hangup().map_err(|e| e.to_string())?;
     let prometheus = metrics::install().map_err(|error| format!("metrics: {error}"))?;
     stats::describe();
     options.expiries.watch();

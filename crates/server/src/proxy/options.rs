@@ -12,7 +12,6 @@ use crate::rpc::RpcTls;
 use crate::tls::{Expiries, Renewed, Tls};
 use crate::wire::is_loopback;
 use membership::discovery::JoinAddress;
-use rustix::process::{Resource, getrlimit, setrlimit};
 use sharding::Policy;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -129,14 +128,5 @@ impl From<ProxyPolicy> for Policy {
             ProxyPolicy::Weighted => Policy::Weighted,
             ProxyPolicy::Latency => Policy::Latency,
         }
-    }
-}
-
-/// A session holds two sockets; the limit that a shell gives by default is good for five hundred.
-pub fn raise_file_limit() {
-    let mut limit = getrlimit(Resource::Nofile);
-    limit.current = limit.maximum;
-    if let Err(error) = setrlimit(Resource::Nofile, limit) {
-        tracing::warn!(%error, "the limit of open files stays as it is");
     }
 }

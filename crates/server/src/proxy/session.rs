@@ -5,19 +5,16 @@ use crate::proxy::connect::{Connected, FirstWords, Unreached, connect};
 use crate::proxy::fleet::Node;
 use crate::proxy::frames::Watch;
 use crate::proxy::health::Condition;
-use crate::proxy::limits::{
-    CLIENT_KEEPALIVE_COUNT, CLIENT_KEEPALIVE_IDLE, CLIENT_KEEPALIVE_INTERVAL, CLOSE_TIMEOUT,
-    DRAIN_RECHECK,
-};
+use crate::proxy::limits::{CLOSE_TIMEOUT, DRAIN_RECHECK};
 use crate::proxy::opening::{self, Client, Encryption, Opening};
 use crate::proxy::relay::{Event, Relay};
 use crate::wire::backend::{Output, Severity};
 use crate::wire::input::Input;
 use crate::wire::is_loopback;
 use crate::wire::limits::{AUTHENTICATION_TIMEOUT, LAST_WORDS_TIMEOUT, MAX_STARTUP_BYTES};
+use crate::wire::socket::prepare_for_client;
 use crate::wire::startup::Refusal;
 use crate::wire::stream::Stream;
-use socket2::{SockRef, TcpKeepalive};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::io::AsyncWriteExt;
@@ -31,9 +28,7 @@ const TERMINATE: [u8; 5] = [b'X', 0, 0, 0, 4];
 
 /// Serves one connection. Returns when it is closed.
 pub async fn serve(stream: TcpStream, peer: SocketAddr, proxy: Arc<Proxy>) {
-    if let Err(error) = prepare(&stream) {
-        tracing::debug!(%error, "a client's socket");
-    }
+    prepare_for_client(&stream);
     let input = Input::new(MAX_STARTUP_BYTES);
     let opening = opening::open(stream, input, proxy.encryption());
     let Some(opening) = open(opening, &proxy).await else {
@@ -50,15 +45,6 @@ pub async fn serve(stream: TcpStream, peer: SocketAddr, proxy: Arc<Proxy>) {
         Opening::NodesTls(stream, input) => hand_on(stream, input, peer, &proxy).await,
         Opening::NodesDirectTls(stream, hello) => hand_on_hello(stream, hello, peer, &proxy).await,
     }
-}
-
-fn prepare(stream: &TcpStream) -> std::io::Result<()> {
-    stream.set_nodelay(true)?;
-    let keepalive = TcpKeepalive::new()
-        .with_time(CLIENT_KEEPALIVE_IDLE)
-        .with_interval(CLIENT_KEEPALIVE_INTERVAL)
-        .with_retries(CLIENT_KEEPALIVE_COUNT);
-    SockRef::from(stream).set_tcp_keepalive(&keepalive)
 }
 
 /// None: it is over, and the client has been told why if there was a way to tell it.

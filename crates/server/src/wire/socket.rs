@@ -1,13 +1,32 @@
 //! A client's connection of either kind as one type, so that the conversation is compiled once.
 
 use crate::wire::stream::Transport;
-use socket2::SockRef;
+use socket2::{SockRef, TcpKeepalive};
 use std::io;
 use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
+
+/// A silent client is probed after this time, this often, this many times: one whose machine is gone keeps its session, and its
+/// locks, for two minutes. The probes also keep firewalls from forgetting idle connections.
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
+const KEEPALIVE_COUNT: u32 = 6;
+
+/// Sets the options of an accepted connection. That fails only where the client has gone already.
+pub fn prepare_for_client(stream: &TcpStream) {
+    let keepalive = TcpKeepalive::new()
+        .with_time(KEEPALIVE_IDLE)
+        .with_interval(KEEPALIVE_INTERVAL)
+        .with_retries(KEEPALIVE_COUNT);
+    let set = SockRef::from(stream).set_tcp_keepalive(&keepalive);
+    if let Err(error) = set.and(stream.set_nodelay(true)) {
+        tracing::debug!(%error, "a client's socket");
+    }
+}
 
 pub enum Socket {
     Tcp(TcpStream),

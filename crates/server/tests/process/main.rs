@@ -20,6 +20,7 @@ mod doors;
 mod dumps;
 mod full_disk;
 mod heavy;
+mod host;
 mod identity;
 mod insights;
 mod lifecycle;

@@ -84,6 +84,7 @@ impl Opened {
                 (keyspace == "data").then(|| Arc::clone(&of_data))
             }))
             .cache_size(options.cache_bytes)
+            .max_cached_files(Some(options.open_tables))
             .max_journaling_size(options.journals_bytes)
             .worker_threads(options.workers)
             .manual_journal_persist(true)

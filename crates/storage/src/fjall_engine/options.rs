@@ -22,6 +22,8 @@ const JOURNALS_DEFAULT_BYTES: u64 = 128 * MIB;
 /// One for flushes and three for compactions: a load fills three keyspaces at once. While all of those compact, the flushing
 /// worker burns a core (fjall 3.1.13, `findings/fjall-flush-worker-spins.sh`). Idle workers sleep.
 const WORKERS_DEFAULT: usize = 4;
+/// Half of the lowest limit of open files that is common.
+const OPEN_TABLES_DEFAULT: usize = 128;
 
 /// Memtable sizes, in bytes, entry overhead included. An idle store keeps what is in the active ones.
 /// Up to four full ones may wait for their flush beside each, so the worst case under load is five
@@ -65,6 +67,8 @@ pub struct FjallOptions {
     pub journals_bytes: u64,
     /// Background threads; the reason for their number is at the default.
     pub workers: usize,
+    /// Most files of tables that stay open between reads.
+    pub open_tables: usize,
     /// Runs on the thread that syncs, when it starts. That thread should get a core as soon as it wakes.
     pub on_sync_thread: fn(),
     /// Asked by a thread that writes a batch: whether it has a client to answer, and will call [`super::FjallEngine::finish_write`] then.
@@ -84,6 +88,7 @@ impl Default for FjallOptions {
             row_cache_bytes: CACHE_DEFAULT_BYTES,
             journals_bytes: JOURNALS_DEFAULT_BYTES,
             workers: WORKERS_DEFAULT,
+            open_tables: OPEN_TABLES_DEFAULT,
             on_sync_thread: || {},
             may_defer: || false,
             reserve_bytes: None,
