@@ -1,5 +1,7 @@
 //! Logs go to stderr or into a file, as text or as JSON; stdout is for answers.
 
+mod stderr;
+
 use clap::{Args, ValueEnum};
 use parking_lot::Mutex;
 use serde::Deserialize;
@@ -41,7 +43,7 @@ pub fn install(filter: &str, output: &LogOutput) -> Result<(), String> {
     let filter = EnvFilter::try_new(format!("{SESSIONS}=info,{AUDIT}=info,{filter}"))
         .map_err(|error| format!("--log {filter}: {error}"))?;
     let writer = match &output.log_file {
-        None => BoxMakeWriter::new(std::io::stderr),
+        None => BoxMakeWriter::new(std::sync::Mutex::new(stderr::Lossy::default())),
         Some(path) => {
             let file =
                 open(path).map_err(|error| format!("--log-file {}: {error}", path.display()))?;

@@ -264,6 +264,8 @@ impl NodeMetrics {
     }
 }
 
+pub(crate) const LOST_LINES: &str = "phantomdb_log_lines_lost_total";
+
 /// What the operating system knows of this process, read when metrics are asked for.
 pub struct ProcessMetrics {
     started: Instant,
@@ -279,6 +281,11 @@ impl ProcessMetrics {
         describe_gauge!("process_resident_memory_bytes", "Resident memory in bytes");
         describe_gauge!("process_open_fds", "Open file descriptors");
         describe_gauge!("process_threads", "Threads of the process");
+        describe_counter!(
+            LOST_LINES,
+            "Lines that were not logged because stderr was not being read"
+        );
+        counter!(LOST_LINES).increment(0);
         ProcessMetrics {
             started,
             uptime: gauge!("process_uptime_seconds"),

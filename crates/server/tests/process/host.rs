@@ -67,6 +67,22 @@ async fn a_hangup_opens_the_log_again() {
     node.stop();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_that_is_not_read_stops_no_statement() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let pipe = folder.path().join("pipe").display().to_string();
+    let node = node_after(&format!("mkfifo '{pipe}'; exec 2<>'{pipe}'"), folder.path());
+    let client = node.connect().await;
+    run(&client, "SET log_statement = 'all'").await;
+    let long = format!("SELECT '{}'", "x".repeat(6000));
+    for _ in 0..200 {
+        let answered = tokio::time::timeout(crate::node::DEADLINE, run(&client, &long));
+        answered.await.expect("an answer");
+    }
+    assert!(node.metric("phantomdb_log_lines_lost_total") > 0.0);
+    node.stop();
+}
+
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_that_cannot_be_written_ends_no_session() {
