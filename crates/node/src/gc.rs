@@ -19,7 +19,7 @@ use futures::future::{Either, select};
 use shard::{LocalShards, Metrics};
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use storage::gc::Sweep;
 use storage::{Engine, Keyspace};
@@ -51,6 +51,8 @@ pub(crate) struct Collector {
     pub(crate) shards: Arc<LocalShards>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) spawn: Arc<dyn Spawn>,
+    /// What the last sweep's threshold would have been without snapshots. Those that were asked for since lie at or above it.
+    pub(crate) last_bound: AtomicU64,
 }
 
 impl Collector {
@@ -125,13 +127,15 @@ impl Collector {
     }
 
     fn raise_threshold(&self) -> Timestamp {
-        let now_millis = u64::try_from(self.shards.clock.wall_micros() / 1000).unwrap_or(0);
+        let now_millis = self.shards.time.physical().millis();
         let ttl_millis = u64::try_from(self.shards.gc_ttl.as_millis()).unwrap_or(u64::MAX);
         let old = Timestamp::from_millis(now_millis.saturating_sub(ttl_millis));
         // The bound first, then the snapshots: who opens one later reads at or above the bound.
         let safe = self.shards.settle(old.min(self.shards.time.peek()));
-        let oldest = self.shards.replicas.shared.oldest_snapshot();
-        let threshold = old.min(safe).min(oldest.unwrap_or(Timestamp::MAX));
+        let bound = old.min(safe);
+        let choosing = Timestamp(self.last_bound.swap(bound.0, Ordering::SeqCst));
+        let oldest = self.shards.replicas.shared.oldest_snapshot(choosing);
+        let threshold = bound.min(oldest.unwrap_or(Timestamp::MAX));
         let before = self
             .shards
             .gc_threshold

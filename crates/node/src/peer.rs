@@ -12,11 +12,10 @@ use bytes::{Buf, Bytes};
 use membership::liveness::Kind;
 use shard::LocalShards;
 use std::sync::Arc;
-use std::time::Duration;
 use txn::rpc::{EXPEL_AFTER, Service};
+use types::StoreId;
 use types::env::{BoxFuture, Doubt, Env, Peer};
 use types::service::Part;
-use types::{StoreId, Timestamp};
 
 /// See the module.
 pub(crate) struct StorePeer {
@@ -25,7 +24,6 @@ pub(crate) struct StorePeer {
     kv: Arc<Service>,
     snapshots: Arc<Receiver>,
     manager: Arc<Manager>,
-    max_clock_offset: Duration,
     env: Env,
 }
 
@@ -36,7 +34,6 @@ impl StorePeer {
         registry: Arc<Registry>,
         snapshots: Arc<Snapshots>,
         manager: Arc<Manager>,
-        max_clock_offset: Duration,
         env: Env,
     ) -> Self {
         let time = Arc::clone(&shards.time);
@@ -47,7 +44,6 @@ impl StorePeer {
             kv: Service::new(shards, time, clock, Arc::clone(&env.spawn)),
             snapshots: Arc::new(Receiver::new(snapshots)),
             manager,
-            max_clock_offset,
             env,
         }
     }
@@ -64,7 +60,8 @@ impl StorePeer {
         registry
             .health
             .heard(from, sender.sync_millis, sender.wall_millis, own);
-        if !self.is_credible(sender.time) {
+        time.heard(from, sender.wall_millis);
+        if !time.is_credible(sender.time) {
             tracing::warn!(store = %from, "the clock of a store is too far ahead; its messages are dropped");
             return;
         }
@@ -94,13 +91,6 @@ impl StorePeer {
             }
         };
         self.env.spawn.spawn("expel", Box::pin(expel));
-    }
-
-    /// A clock that is far ahead must not drag all others with it.
-    fn is_credible(&self, time: Timestamp) -> bool {
-        let offset = u64::try_from(self.max_clock_offset.as_millis()).unwrap_or(u64::MAX);
-        let now = self.registry.replicas.shared.time.peek();
-        time.millis() <= now.millis().saturating_add(offset)
     }
 }
 
@@ -146,6 +136,7 @@ impl Peer for StorePeer {
             self.manager.gateway.connected(peer);
         } else {
             self.registry.health.lost(peer);
+            self.registry.replicas.shared.time.lost(peer);
             self.expel_later(peer, breaks);
         }
         let inbox = &self.registry.inbox;

@@ -44,6 +44,9 @@ use txn::{Coordinator, Limits, LockLimits, PartOptions, Shards};
 use types::env::{Env, Peer, Transport};
 use types::{Error, Release, Result, StoreId, Timestamp};
 
+/// After a quick restart a store waits a second or two for the end of its old support. So long a wait is logged.
+const LONG_WAIT_SECONDS: u64 = 10;
+
 /// The first replica of the first shard.
 const FIRST_REPLICA: ReplicaId = ReplicaId(1);
 
@@ -170,10 +173,18 @@ impl Store {
         let metrics = Arc::new(Metrics::new());
         let promises = liveness_record::load(&*engine)?;
         let wakes_at = promises.clock_floor();
-        let time = Arc::new(NodeClock::new(Arc::clone(&env.clock), Timestamp::ZERO));
-        let begins_at = time.now().max(wakes_at);
         let offset = options.max_clock_offset.as_millis();
         let offset_millis = u64::try_from(offset).unwrap_or(u64::MAX);
+        let time = NodeClock::new(Arc::clone(&env.clock), Timestamp::ZERO);
+        let time = Arc::new(time.with_bound(offset_millis));
+        let begins_at = time.now().max(wakes_at);
+        let seconds = begins_at.millis().saturating_sub(time.wall_millis()) / 1000;
+        if seconds >= LONG_WAIT_SECONDS {
+            tracing::error!(
+                seconds,
+                "this store has run with a later clock, and is silent to other stores until then: correct the clock, wait, or replace the node"
+            );
+        }
         let asking = liveness::Options {
             offset_millis,
             ..options.liveness
@@ -269,6 +280,7 @@ impl Store {
             shards: Arc::clone(&shards),
             metrics,
             spawn: Arc::clone(&env.spawn),
+            last_bound: Default::default(),
         });
         let gateway = open_gateway(&env, &shards, &impatient, &options);
         let last = Arc::new(Last(Arc::clone(&registry)));
@@ -310,7 +322,6 @@ impl Store {
             Arc::clone(&registry),
             snapshots,
             Arc::clone(&manager),
-            options.max_clock_offset,
             env.clone(),
         ));
         env.spawn.spawn_thread(

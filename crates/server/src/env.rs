@@ -24,7 +24,7 @@ pub fn with_compute(compute: Compute) -> Env {
     let runtime = tokio::runtime::Handle::current();
     Env {
         clock: Arc::new(RealClock {
-            start: Instant::now(),
+            start_nanos: uptime_nanos(),
             runtime: runtime.clone(),
         }),
         rng: Arc::new(RealRng::default()),
@@ -38,7 +38,7 @@ pub fn with_compute(compute: Compute) -> Env {
 }
 
 struct RealClock {
-    start: Instant,
+    start_nanos: u64,
     /// Its timers are on time while others compute.
     runtime: tokio::runtime::Handle,
 }
@@ -52,7 +52,7 @@ impl Clock for RealClock {
     }
 
     fn monotonic_nanos(&self) -> u64 {
-        u64::try_from(self.start.elapsed().as_nanos()).unwrap_or(u64::MAX)
+        uptime_nanos() - self.start_nanos
     }
 
     fn sleep(&self, duration: Duration) -> BoxFuture<()> {
@@ -63,6 +63,23 @@ impl Clock for RealClock {
     fn sleep_about(&self, duration: Duration) -> BoxFuture<()> {
         self.sleep(shared_pause(duration))
     }
+}
+
+/// Unlike [`Instant`] it goes on while the machine is suspended: leases end by it (decision 62).
+#[expect(unsafe_code, reason = "the standard library has no such clock")]
+fn uptime_nanos() -> u64 {
+    #[cfg(target_os = "linux")]
+    const CLOCK: libc::clockid_t = libc::CLOCK_BOOTTIME;
+    #[cfg(not(target_os = "linux"))]
+    const CLOCK: libc::clockid_t = libc::CLOCK_MONOTONIC;
+    let mut now = libc::timespec {
+        tv_sec: 0,
+        tv_nsec: 0,
+    };
+    // SAFETY: it writes only `now`.
+    let status = unsafe { libc::clock_gettime(CLOCK, &raw mut now) };
+    assert_eq!(status, 0, "the system has this clock");
+    now.tv_sec as u64 * 1_000_000_000 + now.tv_nsec as u64
 }
 
 /// How long [`Clock::sleep_about`] takes from now on.

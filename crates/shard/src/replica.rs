@@ -170,10 +170,13 @@ impl Shared {
     }
 
     /// The oldest snapshot that is open at a gateway of this process. Take the bound it is compared with before the
-    /// call: who opens one later reads at or above that bound.
-    pub fn oldest_snapshot(&self) -> Option<Timestamp> {
+    /// call: who opens one later reads at or above that bound. One that is being chosen counts as `choosing`.
+    pub fn oldest_snapshot(&self, choosing: Timestamp) -> Option<Timestamp> {
         let gateways = self.gateways.lock();
-        gateways.iter().filter_map(|active| active.oldest()).min()
+        gateways
+            .iter()
+            .filter_map(|active| active.oldest(choosing))
+            .min()
     }
 }
 

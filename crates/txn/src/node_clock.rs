@@ -4,14 +4,22 @@
 //! many nodes, gives later timestamps than its; and whoever has an answer from the system shard's lease
 //! holder knows whether its copy of the catalog is old.
 
+mod steps;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use types::Timestamp;
+use steps::Steps;
 use types::env::Clock;
+use types::{StoreId, Timestamp};
+
+/// How far beyond the bound on clocks the timestamp of a call or an answer may lie, in milliseconds. A clock that has observed a
+/// promise is ahead for a moment, and statements must not fail for that.
+const CALL_SLACK_MILLIS: u64 = 2000;
 
 /// One per node. See the module.
 pub struct NodeClock {
     wall: Arc<dyn Clock>,
+    steps: Steps,
     /// The highest timestamp given or seen.
     last: AtomicU64,
     catalog_changed: AtomicU64,
@@ -22,15 +30,21 @@ impl NodeClock {
     pub fn new(wall: Arc<dyn Clock>, last: Timestamp) -> Self {
         NodeClock {
             wall,
+            steps: Steps::new(u64::MAX),
             last: AtomicU64::new(last.0),
             catalog_changed: AtomicU64::new(0),
         }
     }
 
+    /// The clocks of stores differ by at most so much. Without a bound, every step and every peer is followed.
+    pub fn with_bound(mut self, millis: u64) -> Self {
+        self.steps.bound = millis;
+        self
+    }
+
     /// A timestamp above all that this clock has given or seen.
     pub fn now(&self) -> Timestamp {
-        let millis = u64::try_from(self.wall.wall_micros() / 1000).unwrap_or(0);
-        let wall = Timestamp::from_millis(millis);
+        let wall = self.physical();
         let mut last = self.last.load(Ordering::SeqCst);
         loop {
             let next = wall.max(Timestamp(last).next());
@@ -49,10 +63,54 @@ impl NodeClock {
         u64::try_from(self.wall.wall_micros() / 1000).unwrap_or(0)
     }
 
+    /// The wall clock's time, without a large step that other stores have not made.
+    pub fn physical(&self) -> Timestamp {
+        Timestamp::from_millis(
+            self.steps
+                .time(self.wall_millis(), || self.monotonic_millis()),
+        )
+    }
+
+    fn monotonic_millis(&self) -> u64 {
+        self.wall.monotonic_nanos() / 1_000_000
+    }
+
+    /// What a peer's [`NodeClock::wall_millis`] has just shown.
+    pub fn heard(&self, peer: StoreId, wall_millis: u64) {
+        self.steps.heard(
+            peer,
+            wall_millis,
+            self.wall_millis(),
+            self.monotonic_millis(),
+        );
+    }
+
+    /// The connection to a peer is broken.
+    pub fn lost(&self, peer: StoreId) {
+        self.steps.lost(peer);
+    }
+
+    /// Whether a peer's clock may show this. One that is far ahead must not drag all others with it.
+    pub fn is_credible(&self, time: Timestamp) -> bool {
+        time.millis() <= self.peek().millis().saturating_add(self.steps.bound)
+    }
+
+    /// Observes the timestamp of a call or an answer. `false`: it is far ahead, and is not observed.
+    pub(crate) fn observe_call(&self, seen: Timestamp) -> bool {
+        let lowered = seen.minus_millis(CALL_SLACK_MILLIS);
+        // Mostly without a look at the clock.
+        let is_credible =
+            lowered.0 <= self.last.load(Ordering::SeqCst) || self.is_credible(lowered);
+        if is_credible {
+            self.observe(seen);
+        }
+        is_credible
+    }
+
     /// What time it is, without taking a timestamp.
     pub fn peek(&self) -> Timestamp {
-        let millis = u64::try_from(self.wall.wall_micros() / 1000).unwrap_or(0);
-        Timestamp::from_millis(millis).max(Timestamp(self.last.load(Ordering::SeqCst)))
+        self.physical()
+            .max(Timestamp(self.last.load(Ordering::SeqCst)))
     }
 
     /// Another node's timestamp was seen: everything given later is above it.
@@ -75,6 +133,14 @@ impl NodeClock {
 mod tests {
     use super::*;
     use crate::testing::still_env;
+
+    #[test]
+    fn follows_no_call_from_the_far_future() {
+        let clock = NodeClock::new(still_env(7_000_000, 0).clock, Timestamp::ZERO).with_bound(500);
+        assert!(!clock.observe_call(Timestamp::from_millis(60_000)));
+        assert!(clock.observe_call(Timestamp::from_millis(8_000)));
+        assert_eq!(clock.peek(), Timestamp::from_millis(8_000));
+    }
 
     #[test]
     fn is_above_the_wall_and_all_it_has_seen() {

@@ -15,7 +15,7 @@ const SLOTS: usize = 1024;
 const PROBES: usize = 8;
 
 const FREE: u64 = 0;
-/// Holds back all garbage collection while its transaction fetches its timestamp.
+/// Its transaction is fetching its timestamp.
 const CHOOSING: u64 = 1;
 
 #[derive(Debug)]
@@ -47,15 +47,18 @@ impl Default for ActiveSnapshots {
 impl ActiveSnapshots {
     /// The oldest timestamp at which somebody may still read. Take the bound it is compared with
     /// *before* the call: who enters later reads at or above that bound.
-    pub fn oldest(&self) -> Option<Timestamp> {
+    ///
+    /// A transaction that is still fetching its timestamp counts as reading at `choosing`. A busy gateway always has one, so it must
+    /// not hold back everything.
+    pub fn oldest(&self, choosing: Timestamp) -> Option<Timestamp> {
         let foreign = Some(self.foreign.load(Ordering::SeqCst)).filter(|at| *at != FREE);
-        let own = self.oldest_above(FREE);
+        let own = self.oldest_own(Some(choosing));
         own.into_iter().chain(foreign.map(Timestamp)).min()
     }
 
     /// The oldest timestamp that a transaction of this gateway has chosen: what other nodes are told.
     pub fn oldest_chosen(&self) -> Option<Timestamp> {
-        self.oldest_above(CHOOSING)
+        self.oldest_own(None)
     }
 
     /// Holds what is seen at the oldest snapshot of the other gateways, in place of the one that was given before.
@@ -64,12 +67,17 @@ impl ActiveSnapshots {
             .store(oldest.map_or(FREE, |at| at.0), Ordering::SeqCst);
     }
 
-    fn oldest_above(&self, floor: u64) -> Option<Timestamp> {
+    fn oldest_own(&self, choosing: Option<Timestamp>) -> Option<Timestamp> {
         let slots = self.slots.iter().map(|slot| slot.load(Ordering::SeqCst));
-        let own = slots.filter(|at| *at > floor).min().map(Timestamp);
         let overflow = self.overflow.lock();
-        let overflow = overflow.values().filter(|at| at.0 > floor).min().copied();
-        own.into_iter().chain(overflow).min()
+        let held = slots
+            .chain(overflow.values().map(|at| at.0))
+            .filter_map(|at| match at {
+                FREE => None,
+                CHOOSING => choosing,
+                at => Some(Timestamp(at)),
+            });
+        held.min()
     }
 
     /// Transactions that hold a snapshot.
@@ -102,7 +110,7 @@ impl ActiveSnapshots {
         Slot::Overflow(id)
     }
 
-    /// Holds back everything from here to [`ActiveSnapshots::choose`], so that the timestamp that is
+    /// Holds back collection from here to [`ActiveSnapshots::choose`], so that the timestamp that is
     /// fetched meanwhile cannot be collected. A slot that was just entered does so already.
     pub(crate) fn begin_choice(&self, slot: &Slot) {
         match slot {
@@ -115,9 +123,9 @@ impl ActiveSnapshots {
 
     /// Holds what is seen at this timestamp.
     pub(crate) fn choose(&self, slot: &Slot, chosen: Timestamp) {
-        let chosen = chosen.0.max(CHOOSING);
+        let chosen = chosen.0.max(CHOOSING + 1);
         match slot {
-            // Who still sees `CHOOSING` collects nothing, so this need not be seen at once.
+            // `CHOOSING` covers it, so this need not be seen at once.
             Slot::Own(at) => self.slots[*at].store(chosen, Ordering::Release),
             Slot::Overflow(id) => {
                 self.overflow.lock().insert(*id, Timestamp(chosen));
@@ -142,22 +150,22 @@ mod tests {
     #[test]
     fn knows_the_oldest_also_beyond_its_slots() {
         let active = ActiveSnapshots::default();
-        assert_eq!(active.oldest(), None);
+        assert_eq!(active.oldest(Timestamp(7)), None);
         let mut slots: Vec<Slot> = (0..2000).map(|_| active.enter(7)).collect();
         assert!(slots.iter().any(|slot| matches!(slot, Slot::Overflow(_))));
         for (n, slot) in slots.iter().enumerate() {
             if n % 2 == 0 {
                 active.begin_choice(slot);
-                assert_eq!(active.oldest(), Some(Timestamp(CHOOSING)));
+                assert_eq!(active.oldest(Timestamp(7)), Some(Timestamp(7)));
             }
             active.choose(slot, Timestamp(5000 - n as u64));
         }
-        assert_eq!(active.oldest(), Some(Timestamp(3001)));
+        assert_eq!(active.oldest(Timestamp(7)), Some(Timestamp(3001)));
         assert_eq!(active.len(), 2000);
         if let Some(newest) = slots.pop() {
             active.leave(newest);
         }
-        assert_eq!(active.oldest(), Some(Timestamp(3002)));
+        assert_eq!(active.oldest(Timestamp(7)), Some(Timestamp(3002)));
         for slot in slots {
             active.leave(slot);
         }

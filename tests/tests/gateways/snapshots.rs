@@ -98,3 +98,21 @@ async fn an_own_index_is_not_read_if_it_has_rows_that_are_newer_than_the_snapsho
     assert_eq!(refusal(&mut builder, stale).await, "40001");
     world.end().await;
 }
+
+#[tokio::test]
+async fn an_idle_transaction_holds_a_snapshot_only_if_it_will_read_at_it_again() {
+    let world = World::new().await;
+    let mut client = world.client(0).await;
+    client.ok("CREATE TABLE t (n int)").await;
+    let held = || world.gateways[0].coordinator.snapshots().len();
+    for (level, released) in [("READ COMMITTED", 1), ("REPEATABLE READ", 0)] {
+        client
+            .ok(&format!("BEGIN ISOLATION LEVEL {level}; TABLE t"))
+            .await;
+        let before = held();
+        client.session.note_idle();
+        assert_eq!(before - held(), released, "{level}");
+        client.ok("INSERT INTO t VALUES (1); COMMIT").await;
+    }
+    world.end().await;
+}

@@ -104,7 +104,8 @@ async fn an_open_cursor_holds_its_history_at_all_nodes_and_no_work() {
         // Asked each time: at first, work in the background may have an older one.
         let snapshot = world.nodes[0].coordinator.snapshots().oldest_chosen();
         assert!(snapshot.is_some());
-        node.coordinator.snapshots().oldest() == snapshot && node.slice_count() == 0
+        node.coordinator.snapshots().oldest(types::Timestamp::ZERO) == snapshot
+            && node.slice_count() == 0
     };
     until("all hold the snapshot", || world.nodes.iter().all(holds)).await;
     let early_calls = world.calls();

@@ -194,3 +194,19 @@ async fn leases_leave_a_node_whose_disk_is_slow() {
     cluster.until_fitness(holder, Fitness::Fit).await;
     cluster.until_told(holder, "good").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clock_that_was_a_day_ahead_does_not_stop_elections() {
+    const DAY_MILLIS: i64 = 86_400_000;
+    let mut cluster = Cluster::start_with(3, failover_options()).await;
+    cluster.until_settled().await;
+    let wrong = (cluster.holder().await + 1) % 3;
+    let node = &cluster.nodes[wrong];
+    node.hurt.ahead_millis.store(DAY_MILLIS, Ordering::Relaxed);
+    set_at_last(&node.coordinator, "key", "tomorrow").await;
+    cluster.until_fitness(wrong, Fitness::ClockOff).await;
+    node.hurt.ahead_millis.store(0, Ordering::Relaxed);
+    cluster.until_fitness(wrong, Fitness::Fit).await;
+    cluster.kill(cluster.holder().await).await;
+    set_at_last(&cluster.nodes[0].coordinator, "key", "today").await;
+}

@@ -55,7 +55,9 @@ impl Readers<'_> {
     /// Whether no query reads the rows of a table that was dropped at `dropped`.
     fn are_gone(self, dropped: Timestamp, now: Timestamp, engine: &dyn Engine) -> bool {
         let old = dropped.plus_millis(LONGEST_QUERY_MILLIS) <= now;
-        let oldest = self.here.oldest_snapshot();
+        let oldest = self
+            .here
+            .oldest_snapshot(now.minus_millis(LONGEST_QUERY_MILLIS));
         oldest.is_none_or(|oldest| oldest >= dropped)
             && (!self.elsewhere || old || engine.is_full())
     }

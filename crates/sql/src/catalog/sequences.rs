@@ -170,6 +170,9 @@ impl State {
     }
 }
 
+/// Dropped sequences that may stay in memory, at about 200 bytes each.
+const MAX_DROPPED: usize = 10_000;
+
 /// By object and generation.
 type Entries = FxHashMap<(ObjectId, u32), Arc<Entry>>;
 
@@ -298,9 +301,18 @@ impl Sequences {
         Some((at.last, at.called))
     }
 
-    /// Frees what is remembered of a dropped sequence.
-    pub fn forget(&self, oid: ObjectId) {
-        self.entries.lock().retain(|(of, _), _| *of != oid);
+    /// Frees what is remembered of sequences that are dropped or restarted, once they are many. One whose definition is not
+    /// committed yet then loses its reservation.
+    pub fn forget_dropped(&self, catalog: &super::Catalog) {
+        let is_dropped = |(oid, generation): &(ObjectId, u32)| {
+            catalog
+                .sequence(*oid)
+                .is_none_or(|it| it.generation != *generation)
+        };
+        let mut entries = self.entries.lock();
+        if entries.keys().filter(|it| is_dropped(it)).count() > MAX_DROPPED {
+            entries.retain(|it, entry| !is_dropped(it) || Arc::strong_count(entry) > 1);
+        }
     }
 
     fn entry(&self, sequence: &Sequence) -> Arc<Entry> {

@@ -70,8 +70,8 @@ impl Position {
     }
 }
 
-/// Deletes one batch of rows that wait for deletion. Returns how many; `None` when nothing waits any more. The cluster is told
-/// of spans without rows: shards that were made for them can go.
+/// Deletes one batch of rows that wait for deletion. Returns how many, a mark included: 0 while they may still be read, `None` when
+/// nothing waits any more. The cluster is told of spans without rows: shards that were made for them can go.
 pub async fn delete_dropped(
     coordinator: &Coordinator,
     position: &mut Position,
@@ -83,7 +83,8 @@ pub async fn delete_dropped(
     let Some((mark, _, marked_at)) = page.rows.into_iter().next() else {
         return Ok(None);
     };
-    let oldest = coordinator.snapshots().oldest();
+    // A statement without a snapshot so far is not waited for: the store keeps the history for it.
+    let oldest = coordinator.snapshots().oldest(marked_at);
     if oldest.is_some_and(|oldest| oldest < marked_at)
         || crate::streams::slots::need_rows(coordinator.shards(), marked_at).await?
         || crate::backup::ledger::need_rows(coordinator.shards(), marked_at).await?
@@ -146,6 +147,7 @@ pub async fn delete_dropped(
         }
         crate::statistics::store::delete(&mut txn, data_id).await?;
         txn.delete(mark)?;
+        deleted += 1;
     }
     txn.commit().await?;
     Ok(Some(deleted))

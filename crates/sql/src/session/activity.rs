@@ -109,6 +109,9 @@ impl Session {
     pub fn note_idle(&mut self) {
         self.end_turn();
         self.end_traces();
+        if let Some(active) = &mut self.active {
+            active.txn.note_idle();
+        }
         let mut activity = self.shared.activity.lock();
         activity.state = match self.status() {
             TransactionStatus::Idle => State::Idle,

@@ -133,6 +133,9 @@ impl Instance {
                 let Some(instance) = weak.upgrade() else {
                     return;
                 };
+                instance
+                    .sequences
+                    .forget_dropped(&instance.catalog.current());
                 if let Err(error) = instance.temporary_round(&mut silences).await {
                     // Other nodes may be unable to write, too.
                     silences = Silences::default();

@@ -125,7 +125,9 @@ impl Link {
         let Some((stamp, outcome)) = decode_answer(answer) else {
             return Err(self.not_understood());
         };
-        self.node.observe(stamp.now);
+        if !self.node.observe_call(stamp.now) {
+            return Err(Failure::Unreachable(true));
+        }
         self.node.catalog_changes_at(stamp.catalog_changed);
         take(outcome?).ok_or_else(|| self.not_understood())
     }

@@ -95,7 +95,9 @@ impl Service {
         let (Some(from), Some((now, request))) = (from, decode_request(frame)) else {
             return Box::pin(std::future::ready(self.answer(&Err(malformed()))));
         };
-        self.node.observe(now);
+        if !self.node.observe_call(now) {
+            return Box::pin(std::future::ready(self.answer(&Err(clock_ahead()))));
+        }
         let service = Arc::clone(self);
         let may_wait = matches!(
             request,
@@ -130,7 +132,7 @@ impl Service {
                 self.shards.unlock(shard, txn, &keys);
             }),
             Some(Notice::UnlockAll { call, txn, now }) => {
-                self.node.observe(now);
+                self.node.observe_call(now);
                 self.end(from, txn, call);
             }
             Some(Notice::Forget { shard, txn }) => self.shards.forget(shard, txn),
@@ -537,6 +539,13 @@ fn expelled() -> MaybeReady<Outcome> {
 
 fn respond<T: 'static>(answer: Answer<T>, response: fn(T) -> Response) -> MaybeReady<Outcome> {
     answer.map(move |result| result.map(response))
+}
+
+fn clock_ahead() -> Failure {
+    let message = "the timestamps of this node are far ahead of another node's clock";
+    Failure::Failed(Error::new(SqlState::CANNOT_CONNECT_NOW, message).hint(
+        "Check the clocks of all nodes. A node that was started with its clock ahead must wait for that time, or be replaced.",
+    ))
 }
 
 fn malformed() -> Failure {

@@ -142,6 +142,16 @@ impl Transaction {
         }
     }
 
+    /// No statement runs. If the next one will take a new snapshot, the last one no longer holds history back. What reads on, such
+    /// as a cursor, has its own hold ([`Transaction::hold_snapshot`]).
+    pub fn note_idle(&mut self) {
+        let renews = self.isolation == Isolation::ReadCommitted
+            && matches!(self.read_time, ReadTime::Newest);
+        if renews && !self.has_writes() && !self.holds_locks() {
+            self.leave_snapshot();
+        }
+    }
+
     pub(super) fn leave_snapshot(&mut self) {
         if let Some(slot) = self.slot.take() {
             self.shared.snapshots.leave(slot);
