@@ -56,6 +56,30 @@ const QUERIES: &[&str] = &[
     "SELECT x.a, x.b FROM @ x WHERE [(x.a, x.b) NOT|NOT (x.b, x.a)] IN (SELECT y.a, y.b FROM @ y WHERE ?y)",
 ];
 
+/// Aggregates and limits that the row executor has its own ways for.
+const REWRITTEN: &[&str] = &[
+    "SELECT x.a, x.b FROM (SELECT a, b FROM @ y [|WHERE ?y] UNION ALL SELECT [a, b|b, a|a, a|#, b] FROM @ z) x [|WHERE ?x] \
+     ORDER BY [1, 2|1 DESC, 2|2 NULLS FIRST, 1 DESC] LIMIT # [|OFFSET #]",
+    "SELECT x.a, y.b FROM @ x LEFT JOIN LATERAL (SELECT b FROM (SELECT a, b FROM pairs UNION ALL SELECT b, a FROM keyed) z \
+     WHERE z.a [=|>] x.a ORDER BY 1 [|DESC] LIMIT # [|OFFSET #]) y ON true",
+    "SELECT x.a, [json_agg|jsonb_agg](DISTINCT [x.b|x.b ORDER BY x.b DESC|(x.b, x.a)|to_jsonb(x.b)]) [|FILTER (WHERE ?x)] FROM @ x GROUP BY 1",
+];
+
+/// The row executor runs their bodies, and DataFusion calls them.
+const FUNCTIONS: &str = "
+    CREATE FUNCTION above(n bigint) RETURNS SETOF pairs LANGUAGE sql STABLE AS 'SELECT * FROM pairs WHERE n IS NULL OR a > n';
+    CREATE FUNCTION top(n bigint) RETURNS TABLE (a int, b bigint) LANGUAGE sql AS 'SELECT a, n FROM indexed WHERE b = n ORDER BY 1 LIMIT 2';
+    CREATE FUNCTION totals(n bigint) RETURNS TABLE (a bigint, b int) LANGUAGE sql STRICT AS 'SELECT count(*), 1 FROM above(n)';
+    CREATE FUNCTION partner(n bigint) RETURNS int LANGUAGE sql AS 'SELECT b FROM keyed WHERE a = n';
+    CREATE FUNCTION tally(n bigint) RETURNS int LANGUAGE sql STABLE STRICT AS 'SELECT count(n) FROM heap WHERE partner(a) < n'";
+
+const WITH_FUNCTIONS: &[&str] = &[
+    "SELECT x.a, y.a, y.b FROM @ x [|LEFT] JOIN [above|top|totals]([x.a|x.b + 1|#|NULL|partner(x.b)]) y ON [true|?y|x.b = y.a] [|WHERE ?x|WHERE ?y]",
+    "SELECT x.a, count(x) FROM [above|top|totals](#) x WHERE ?x GROUP BY 1",
+    "SELECT x.a, [partner|tally]([x.b|#|tally(y.a)]) FROM @ x [|LEFT] JOIN keyed y ON y.a = [x.a|partner(x.b)] WHERE [?x|tally(y.b) > #]",
+    "SELECT x.a, x.b FROM @ x WHERE [EXISTS|x.a IN|x.a NOT IN] (SELECT y.a FROM [above|top|totals]([x.b|#]) y WHERE ?y)",
+];
+
 /// With volatile calls. Their values make no difference, unless one is made twice.
 const VOLATILE: &[&str] = &[
     "SELECT x.a, y.b FROM @ x JOIN @ y ON x.a = y.b [AND|WHERE] ?x AND [random() < 1|y.a + random() >= #|clock_timestamp() >= now()]",
@@ -168,6 +192,17 @@ async fn subplans_change_no_rows() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn attempts_that_call_routines_change_no_rows() {
     compare(TABLES, WITH_ROUTINES, SEEDS / 6, "Executor: rows").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn limited_unions_and_distinct_json_give_the_same_rows() {
+    compare(TABLES, REWRITTEN, SEEDS / 5, "Executor: rows").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bodies_give_the_rows_of_their_calls() {
+    let tables = format!("{TABLES}; {FUNCTIONS}");
+    compare(&tables, WITH_FUNCTIONS, SEEDS / 4, "Executor: rows").await;
 }
 
 /// `mark`: what EXPLAIN says where the row executor takes part.

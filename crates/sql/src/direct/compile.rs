@@ -8,9 +8,11 @@ use super::steps::{Aggregate, AggregateKind, SortKey, Step, can_sum};
 use crate::arrow_bridge::sql_type_of;
 use crate::catalog::descriptor::Table;
 use crate::context::StatementContext;
+use crate::functions::Volatility;
 use crate::pruning::Family;
 use crate::query::partitions::family_of;
 use crate::query::planner::{AnalyzedQuery, LockStrength};
+use crate::query::routine_bodies::takes_part_of_set;
 use crate::query::series::NAME as SERIES;
 use crate::query::table_of;
 use crate::table_codec::TableCodec;
@@ -28,6 +30,9 @@ pub fn compile_query(query: &AnalyzedQuery) -> Option<DirectQuery> {
     let mut builder = Builder::default();
     builder.plan(&query.plan)?;
     let lock = match query.locking.as_slice() {
+        [] if query.volatility != Volatility::Volatile && takes_part_of_set(&query.plan) => {
+            return None;
+        }
         [] => None,
         [one] => Some(RowLock {
             mode: match one.strength {

@@ -159,7 +159,7 @@ impl Binder<'_> {
         for item in &function.within_group {
             arguments.push(self.expr(&item.expr, &inner)?);
         }
-        let order_by = if ordered_set {
+        let mut order_by = if ordered_set {
             self.sort_list(&function.within_group, &inner)?
         } else {
             self.sort_list(call.order_by, &inner)?
@@ -173,6 +173,17 @@ impl Binder<'_> {
         }
         // Some arguments are first brought to another form.
         let preparation = crate::functions::aggregates::preparation(&call.name);
+        // Distinct values come in their own order, which is not that of their JSON.
+        if let ([_], [value], true) = (
+            preparation,
+            &arguments[..],
+            call.distinct && order_by.is_empty(),
+        ) && value.ty.is_orderable()
+            && !value.is_unknown()
+            && !value.expr.is_volatile()
+        {
+            order_by.push(value.expr.clone().sort(true, false));
+        }
         if preparation.len() == arguments.len() {
             for (argument, function) in arguments.iter_mut().zip(preparation) {
                 if let Some(function) = function {

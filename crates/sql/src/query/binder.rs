@@ -109,6 +109,7 @@ pub(crate) struct Binder<'p> {
     /// While a subquery that locks rows is bound for a call.
     pub(super) names_met: Option<super::locking_calls::NamesMet>,
     pub(super) witnesses: super::presence::Witnesses,
+    pub(super) bodies: super::routine_bodies::Bodies,
     depth: usize,
 }
 
@@ -155,6 +156,7 @@ impl<'p> Binder<'p> {
             operands: Vec::new(),
             names_met: None,
             witnesses: Default::default(),
+            bodies: Default::default(),
             depth: 0,
         }
     }

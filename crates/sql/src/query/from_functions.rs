@@ -17,6 +17,11 @@ use sqlparser::ast;
 use std::sync::Arc;
 use types::{Datum, Error, Result, SqlType};
 
+/// The name of the function of [`unless_empty`].
+pub(super) const UNLESS_EMPTY: &str = "unless_empty";
+/// The clause that arguments stand in.
+pub(super) const CLAUSE: &str = "functions in FROM";
+
 impl Binder<'_> {
     #[expect(clippy::too_many_arguments, reason = "the parts of one FROM item")]
     pub(super) fn function_factor(
@@ -31,7 +36,7 @@ impl Binder<'_> {
     ) -> Result<Factor> {
         let empty = Scope::nested_in(parent);
         let scope = left.as_ref().map_or(&empty, |l| l.scope);
-        let site = Site::plain(scope, "functions in FROM");
+        let site = Site::plain(scope, CLAUSE);
         let is_rows_from = function.to_string() == syntax::ROWS_FROM;
         // `trim(… FROM …)`, CAST and their kin stand alone in ROWS FROM.
         let form = match arguments {
@@ -379,7 +384,7 @@ fn call_in_rows_from(item: &ast::FunctionArg) -> Result<(&ast::Function, Option<
 fn unless_empty(array: Typed) -> Typed {
     use crate::functions::{ArgType, ReturnType, ScalarFunction, Volatility};
     let function = ScalarFunction {
-        name: "unless_empty",
+        name: UNLESS_EMPTY,
         arguments: vec![ArgType::AnyArray],
         variadic: false,
         returns: ReturnType::SameAs(0),

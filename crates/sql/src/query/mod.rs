@@ -117,6 +117,7 @@ pub(crate) mod quantified;
 pub(crate) mod records;
 pub mod returned;
 mod returned_values;
+pub mod routine_bodies;
 pub mod routine_calls;
 mod routine_overloads;
 pub(crate) mod routine_permission;

@@ -4,6 +4,7 @@ use super::binder::{Binder, Bound};
 use super::coerce::CastContext;
 use super::expressions::Site;
 use super::returned::Surrounding;
+use super::routine_bodies::Bodies;
 use super::scope::{HIDDEN, Scope};
 use crate::arrow_bridge::scalar_value;
 use crate::catalog::Catalog;
@@ -146,29 +147,46 @@ pub enum LockWait {
 impl<'a> Planner<'a> {
     /// Analyses a query. `declared` are the parameter types the client gave; `None` is to be inferred.
     pub fn query(&self, query: &ast::Query, declared: &[Option<SqlType>]) -> Result<AnalyzedQuery> {
-        let (mut binder, mut bound) = self.bind(query, declared, BTreeSet::new())?;
-        if !binder.witnesses.missed.is_empty() {
-            (binder, bound) = self.bind(
-                query,
-                declared,
-                std::mem::take(&mut binder.witnesses.missed),
-            )?;
-        }
+        let (binder, bound) = self.bind(query, declared, Bodies::default())?;
         self.analyzed(binder, bound)
     }
 
-    /// `witnesses`: the aliases of the relations that get one ([`super::presence`]).
-    fn bind(
+    /// The same for one that is a statement by itself: see [`super::routine_bodies`].
+    pub fn whole_query(
         &self,
         query: &ast::Query,
         declared: &[Option<SqlType>],
-        witnesses: BTreeSet<String>,
+    ) -> Result<AnalyzedQuery> {
+        let bodies = Bodies {
+            may_be_volatile: true,
+            ..Bodies::default()
+        };
+        let (binder, bound) = self.bind(query, declared, bodies)?;
+        match binder.bodies.has_volatile && binder.is_volatile() {
+            true => self.query(query, declared),
+            false => self.analyzed(binder, bound),
+        }
+    }
+
+    /// Twice if relations turn out to need witnesses ([`super::presence`]).
+    pub(super) fn bind(
+        &self,
+        query: &ast::Query,
+        declared: &[Option<SqlType>],
+        bodies: Bodies,
     ) -> Result<(Binder<'_>, Bound)> {
-        let mut binder = Binder::new(self, declared.to_vec());
-        binder.witnesses.given = witnesses;
-        binder.show_system_columns(query);
-        let bound = binder.surrounded(|binder| binder.query(query, None))?;
-        Ok((binder, bound))
+        let bind = |witnesses| -> Result<_> {
+            let mut binder = Binder::new(self, declared.to_vec());
+            (binder.witnesses.given, binder.bodies) = (witnesses, bodies);
+            binder.show_system_columns(query);
+            let bound = binder.surrounded(|binder| binder.query(query, None))?;
+            Ok((binder, bound))
+        };
+        let (binder, bound) = bind(BTreeSet::new())?;
+        match binder.witnesses.missed.is_empty() {
+            true => Ok((binder, bound)),
+            false => bind(binder.witnesses.missed),
+        }
     }
 
     fn analyzed(&self, mut binder: Binder<'_>, bound: Bound) -> Result<AnalyzedQuery> {

@@ -100,7 +100,7 @@ impl Binder<'_> {
         self.record("record of", &anonymous(&fields), fields)
     }
 
-    fn record(
+    pub(super) fn record(
         &mut self,
         function: &str,
         row_type: &CompositeType,

@@ -391,29 +391,42 @@ impl Binder<'_> {
             callee.evaluation = Evaluation::Inline(body);
             return Ok(call_of(callee, volatility, arguments));
         }
-        self.saw_volatility(routine.volatility);
         let is_constant = routine.volatility != Volatility::Volatile
             && !self.changes_settings
             && arguments
                 .iter()
                 .all(|it| without_rows(&it.expr).is_some_and(|it| !it.is_volatile()));
-        let call = call_of(callee.clone(), routine.volatility, arguments);
         let around = &self.planner.surrounding;
-        let mut calls = around.calls.map(|calls| calls.lock());
-        calls
-            .iter_mut()
-            .for_each(|calls| calls.add(routine.volatility));
         // A routine that calls itself relies on its conditions being evaluated first.
         let is_recursive = around
             .variables
             .is_some_and(|it| it.within.contains(&routine.oid));
         let has_rows = std::iter::successors(Some(site.scope), |it| it.parent)
             .any(|it| !it.relations.is_empty());
-        if is_constant
+        let is_ahead = is_constant
             && (has_rows || site.clause == "LIMIT")
             && !is_recursive
             && !around.is_definition
-            && around.returned.is_empty()
+            && around.returned.is_empty();
+        let is_table = routine.returns_set
+            && site.clause == super::from_functions::CLAUSE
+            && site.scope.parent.is_none();
+        // Nothing is gained for a value that is computed once.
+        if !is_recursive && (is_table || !is_ahead && (has_rows || self.bodies.level > 0)) {
+            callee.body = self.body_of(&callee);
+        }
+        let volatility = match (&callee.body, routine.volatility) {
+            (Some(_), Volatility::Volatile) => Volatility::Stable,
+            (_, declared) => declared,
+        };
+        self.saw_volatility(volatility);
+        let call = call_of(callee.clone(), volatility, arguments);
+        let mut calls = around.calls.map(|calls| calls.lock());
+        calls
+            .iter_mut()
+            .for_each(|calls| calls.add(routine.volatility));
+        if is_ahead
+            && callee.body.is_none()
             && let (Some(calls), Some(scalar)) = (&mut calls, without_rows(&call.expr))
         {
             let known = calls
@@ -432,7 +445,7 @@ impl Binder<'_> {
         if super::locking_calls::is_one(&callee) {
             self.locks_by_calls = true;
         } else {
-            self.has_effects |= is_recursive || routine.volatility == Volatility::Volatile;
+            self.has_effects |= is_recursive || volatility == Volatility::Volatile;
         }
         Ok(call)
     }

@@ -250,6 +250,7 @@ impl<'p> Binder<'p> {
 pub(super) fn over_elements(one: &FunctionUdf, all: bool) -> Option<ScalarFunction> {
     let each = one.function.callee.as_ref()?;
     let callee = Callee {
+        body: None,
         label: format!("{} of {}", each.label, if all { "all" } else { "any" }),
         evaluation: Evaluation::Elements(Arc::clone(each), all),
         ..Callee::clone(each)

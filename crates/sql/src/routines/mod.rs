@@ -54,6 +54,8 @@ pub struct Callee {
     pub evaluation: Evaluation,
     /// The role of the plan may not call it, which is an error only if it comes to that.
     pub may_be_denied: bool,
+    /// What the row executor may run in the place of the call.
+    pub body: Option<Arc<crate::query::routine_bodies::Body>>,
 }
 
 #[derive(Clone)]
@@ -127,6 +129,7 @@ impl Callee {
             },
             evaluation: Evaluation::Session,
             may_be_denied: false,
+            body: None,
         })
     }
 
@@ -140,7 +143,7 @@ impl Callee {
     /// Whether an execution that calls it may begin again: see `replay`.
     pub fn can_be_replayed(&self) -> bool {
         matches!(self.evaluation, Evaluation::Session)
-            && self.routine.volatility != Volatility::Volatile
+            && (self.routine.volatility != Volatility::Volatile || self.body.is_some())
     }
 
     /// Its value within an expression.

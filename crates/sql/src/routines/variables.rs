@@ -125,6 +125,11 @@ impl Variables {
             .collect()
     }
 
+    /// The variable that each stands for, and perhaps a field of that.
+    pub fn sources(&self) -> impl Iterator<Item = (VariableId, Option<usize>)> {
+        self.parameters.iter().map(|it| (it.variable, it.field))
+    }
+
     /// Their values, without the transition tables.
     pub fn values<'a>(&'a self, variables: &'a [Datum]) -> impl Iterator<Item = Datum> + 'a {
         self.parameters

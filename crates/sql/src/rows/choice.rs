@@ -372,14 +372,22 @@ impl RowPlans {
         if self.tables().scans >= MANY_SCANS {
             ctx.env.spawn.make_way().await;
         }
-        let planner = Planner {
+        let planner = |runs_bodies| Planner {
+            runs_bodies,
             ctx,
             params: &request.params[..types.len()],
             statistics: &statistics,
             catalogs: given.catalogs,
             made: Default::default(),
         };
-        let mut plan = planner.plan(&self.bound, types, request.rows)?;
+        let plan = |runs_bodies| planner(runs_bodies).plan(&self.bound, types, request.rows);
+        // A function that is called chooses an executor for itself.
+        let mut plan = match self.tables().has_bodies.then(|| plan(true)) {
+            Some(Ok(it)) if it.work <= it.batch_work || ctx.settings.executor == Executor::Rows => {
+                it
+            }
+            _ => plan(false)?,
+        };
         self.calls_routines.store(plan.calls_routines, Relaxed);
         if self.repeats {
             plan.batch_work = f64::INFINITY;

@@ -24,6 +24,8 @@ pub const CATALOG_ROW: f64 = 3.0;
 /// DataFusion: planning for each step of a query, and reading a row that is likely to be in the column cache.
 pub const BATCH_STEP: f64 = 200.0;
 pub const BATCH_ROW: f64 = 0.03;
+/// DataFusion: having the session call a function for each row, of which there are taken to be a thousand.
+pub const BATCH_CALLS: f64 = 20_000.0;
 /// DataFusion: each pair of rows in a join without an equality.
 pub const BATCH_PAIR: f64 = 0.003;
 

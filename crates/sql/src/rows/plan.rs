@@ -150,6 +150,8 @@ pub enum Step {
 pub struct Limit {
     pub skip: Option<Scalar>,
     pub fetch: Option<Scalar>,
+    /// It only ends where it would: a limit above it skips the rows.
+    pub gives_skipped: bool,
     /// What is computed for those before the first row.
     pub inputs: Vec<(Slot, Arc<Value>)>,
 }
@@ -234,6 +236,7 @@ impl Limit {
     pub fn one_row() -> Limit {
         Limit {
             skip: None,
+            gives_skipped: false,
             fetch: Some(Scalar::Constant(1i64.into())),
             inputs: Vec::new(),
         }

@@ -62,6 +62,8 @@ pub struct Planner<'a> {
     /// By data id.
     pub statistics: &'a [(u32, Arc<TableStatistics>)],
     pub catalogs: &'a [CatalogSource],
+    /// The bodies of SQL functions take the place of their calls.
+    pub runs_bodies: bool,
     pub made: Made,
 }
 
@@ -78,6 +80,12 @@ pub struct Made {
     /// WITH queries and recursions, by their names in the bound plan.
     pub common: BTreeMap<String, Arc<Output>>,
     pub recursions: BTreeMap<String, Slot>,
+    /// Within the body of a function: what its parameters stand for.
+    pub arguments: Option<Vec<Scalar>>,
+    /// The slot of the last body's rows as records, and those of their fields.
+    pub fields: Option<(Slot, Vec<Slot>)>,
+    /// A body runs for each row of something.
+    pub repeats_bodies: bool,
     /// Steps of the bound plan, and alternatives that were looked at.
     pub steps: usize,
     pub alternatives: usize,
@@ -127,6 +135,7 @@ impl Planner<'_> {
             nodes,
             growing,
             calls_routines,
+            repeats_bodies,
             steps,
             batch_rows,
             batch_pairs,
@@ -136,6 +145,7 @@ impl Planner<'_> {
         } = self.made;
         let tested = |(table, work): (&Slot, &f64)| Some(batch_rows.get(table)? * work);
         let batch_work = steps as f64 * cost::BATCH_STEP
+            + f64::from(repeats_bodies) * cost::BATCH_CALLS
             + batch_rows.values().sum::<f64>() * cost::BATCH_ROW
             + batch_tests.iter().filter_map(tested).sum::<f64>()
             + batch_pairs.values().sum::<f64>() * cost::BATCH_PAIR;

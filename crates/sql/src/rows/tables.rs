@@ -3,9 +3,10 @@
 use super::subplans::has_calls;
 use crate::catalog::descriptor::Table;
 use crate::pg_catalog::VirtualTable;
+use crate::query::routine_bodies::BodyCall;
 use crate::query::with::depends_on_order;
 use crate::query::{common_rows, nested, partitions, table_of, virtual_table};
-use crate::walk::WalkPlan;
+use crate::walk::{Walk, WalkPlan};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::{LogicalPlan, TableScan};
 use std::sync::Arc;
@@ -17,6 +18,8 @@ pub struct Tables {
     pub stored: Vec<Arc<Table>>,
     pub catalogs: Vec<Arc<VirtualTable>>,
     pub has_recursion: bool,
+    /// It calls functions with bodies, whose tables count too.
+    pub has_bodies: bool,
     /// How often they are named.
     pub scans: usize,
     pub common: Vec<Common>,
@@ -46,9 +49,24 @@ impl Tables {
             if let LogicalPlan::TableScan(scan) = node {
                 self.add_scan(scan);
             }
-            Ok(TreeNodeRecursion::Continue)
+            node.apply_to_expressions(|expr| {
+                expr.apply(|part| {
+                    if let Some(call) = BodyCall::of(part) {
+                        self.add_body(&call.body.plan);
+                    }
+                    Ok(TreeNodeRecursion::Continue)
+                })
+            })
         });
         debug_assert!(walked.is_ok(), "the walk itself cannot fail");
+    }
+
+    fn add_body(&mut self, plan: &LogicalPlan) {
+        self.has_bodies = true;
+        // Its WITH queries may have the names of others.
+        let around = std::mem::take(&mut self.common);
+        self.add(plan);
+        self.common = around;
     }
 
     fn add_stored(&mut self, table: &Arc<Table>) {

@@ -124,6 +124,18 @@ impl Value {
         })
     }
 
+    /// A condition without subqueries on the `columns` of a union, as one on those of a `part`.
+    pub fn moved(&self, columns: &[Slot], part: &[Slot]) -> Value {
+        let in_part = |slot| {
+            let place = columns.iter().position(|it| *it == slot);
+            Scalar::Column(place.map_or(slot, |at| part[at]))
+        };
+        Value {
+            is_hashable: self.is_hashable,
+            ..Value::new(with_slots(&self.scalar, in_part), Vec::new())
+        }
+    }
+
     /// Its subqueries but for the draws.
     pub fn queries(&self) -> impl Iterator<Item = (&Test, &Output)> {
         self.subqueries.iter().filter_map(Subquery::query)

@@ -236,7 +236,7 @@ impl Session {
         let (plan, parameter_types, columns) = match (parts, &statement) {
             (Some(parts), _) => with_parts(parts),
             (None, Statement::Query(query)) => {
-                let analyzed = planner.query(query, &declared)?;
+                let analyzed = planner.whole_query(query, &declared)?;
                 let direct = compile_query(&analyzed);
                 if direct.is_none() && !analyzed.locking.is_empty() {
                     with_parts(dml::with::plan(&planner, query, &declared)?)

@@ -47,10 +47,6 @@ impl RowAggregate {
             function.name(),
         ) {
             (Some(folded), _, _) => Method::Fold(folded.kind),
-            // `json` has no order to tell distinct values by.
-            (_, Some(collected), _) if collected.distinct && returns == SqlType::Json => {
-                return None;
-            }
             (_, Some(collected), _) => Method::Collect(collected.kind),
             (_, _, "count") => Method::Count,
             (_, _, "sum") if returns.is_float() => {

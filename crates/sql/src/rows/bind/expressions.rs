@@ -7,6 +7,7 @@ use crate::direct::scalar::Truth;
 use crate::direct::{Scalar, comparison_of};
 use crate::functions::comparison::Comparison;
 use crate::functions::{ScalarFunction, Volatility};
+use crate::query::routine_bodies::BodyCall;
 use crate::query::{FunctionUdf, grouping, series};
 use crate::rows::optimize::Demand;
 use crate::rows::planner::{Origin, Planned, Planner, Scope};
@@ -126,7 +127,17 @@ impl Planner<'_> {
         scope: &Scope,
         subqueries: &mut Vec<Subquery>,
     ) -> Planned<Option<Scalar>> {
+        if let Some(call) =
+            BodyCall::of(expr).filter(|it| self.runs_bodies && !it.routine.returns_set)
+        {
+            let (rows, columns) = self.body(&call, scope)?;
+            let subquery = self.subquery((rows, vec![columns[0]]), Test::Single)?;
+            let value = Scalar::Column(subquery.slot);
+            subqueries.push(subquery);
+            return Ok(Some(value));
+        }
         let (query, test, negated) = match expr {
+            Expr::Placeholder(parameter) => return self.argument(&parameter.id),
             Expr::Column(column) => {
                 return Ok(Some(Scalar::Column(
                     scope.1[scope.0.maybe_index_of_column(column).ok_or(UNKNOWN)?],

@@ -87,6 +87,14 @@ impl Planner<'_> {
             _ => return Err(AGGREGATE),
         };
         let (returns, mut inputs) = (type_of(expr, scope)?, Vec::new());
+        let is_distinct = call.params.distinct || aggregates::is_distinct(&call.func);
+        // `json` has no order. It is told apart by the value that it was made of, which is the key of ORDER BY.
+        if is_distinct
+            && returns == SqlType::Json
+            && (call.params.args.len() > 1 || call.params.order_by.is_empty())
+        {
+            return Err(AGGREGATE);
+        }
         Ok(Aggregate {
             function: RowAggregate::of(&call.func, returns.clone()).ok_or(AGGREGATE)?,
             filter: call
@@ -97,7 +105,7 @@ impl Planner<'_> {
                 .transpose()?,
             arguments: self.slots_of(&call.params.args, scope, &mut inputs)?,
             order: self.order_of(&call.params.order_by, scope, &mut inputs)?,
-            is_distinct: call.params.distinct || aggregates::is_distinct(&call.func),
+            is_distinct,
             slot: self.slot(returns, Origin::Computed),
             inputs,
         })

@@ -3,11 +3,13 @@
 //! A column that is only handed on keeps its slot. So a condition means the same above and below a step that does not set
 //! what it reads, and nested joins and subqueries in FROM flatten into one [`Join`].
 
+mod bodies;
 mod expressions;
 mod full_joins;
 mod groups;
 mod joins;
 mod sources;
+mod unions;
 mod volatile;
 
 use super::plan::{Limit, Order, Step};
@@ -71,6 +73,9 @@ impl Planner<'_> {
             LogicalPlan::Join(join) => self.join(join),
             LogicalPlan::Aggregate(aggregate) => self.group(aggregate),
             LogicalPlan::Window(window) => self.windows(window),
+            LogicalPlan::Projection(it) if matches!(*it.input, LogicalPlan::Unnest(_)) => {
+                self.spread(it)
+            }
             LogicalPlan::Projection(projection) => {
                 let (input, scope) = self.scoped(&projection.input)?;
                 self.project(input, &projection.expr, &scope)
@@ -138,14 +143,14 @@ impl Planner<'_> {
         };
         let [skip, fetch] = counts.map(|it| it.map(&mut count).transpose());
         let (skip, fetch) = (skip?, fetch?);
-        Ok(self.over(
-            input,
-            Step::Limit(Limit {
-                skip,
-                fetch,
-                inputs,
-            }),
-        ))
+        let limit = Limit {
+            skip,
+            fetch,
+            inputs,
+            gives_skipped: false,
+        };
+        let input = self.with_limited_parts(input, &limit);
+        Ok(self.over(input, Step::Limit(limit)))
     }
 
     /// A relation of all slots from `first` on.

@@ -2,6 +2,7 @@
 
 use super::Bound;
 use crate::arrow_bridge::sql_type_of;
+use crate::query::routine_bodies::BodyCall;
 use crate::query::{common_rows, partitions, provider, returned, virtual_table};
 use crate::rows::cost::{self, Estimate};
 use crate::rows::optimize::Demand;
@@ -108,10 +109,15 @@ impl Planner<'_> {
             let around = std::mem::take(&mut self.made.scopes);
             let bound = self.relation(query)?;
             self.made.scopes = around;
+            if self.made.arguments.is_some() && !bound.0.reads.is_empty() {
+                return Err(super::bodies::NEEDS_CALL);
+            }
             let output = self.run_once(bound, Demand::ALL)?;
             self.made.common.insert(name.into(), output);
         }
         let (output, key) = (&self.made.common[name], common_rows::key_of(&scan.source));
+        // Another call of the same body may have other arguments.
+        let key = key.filter(|_| self.made.arguments.is_none());
         let source = Source::Common(Arc::clone(output), columns, key);
         Ok(Kind::Source(source, of_kept(output)))
     }
@@ -194,6 +200,12 @@ impl Planner<'_> {
         let (LogicalPlan::Projection(projection), true) = (&*unnest.input, is_flat) else {
             return Err(UNKNOWN);
         };
+        if let [(place, _)] = unnest.list_type_columns[..]
+            && let Some(call) =
+                BodyCall::of_set(&projection.expr[place]).filter(|_| self.runs_bodies)
+        {
+            return self.joined_body(unnest, projection, (place, call));
+        }
         let (input, scope) = self.scoped(&projection.input)?;
         let (mut computed, mut sets, mut columns) = (Vec::new(), Vec::new(), Vec::new());
         for (from, field) in unnest.dependency_indices.iter().zip(unnest.schema.fields()) {

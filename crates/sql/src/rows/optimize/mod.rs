@@ -16,8 +16,7 @@ use super::cost::{self, Estimate};
 use super::plan::{Node, Operator, Order, Step};
 use super::planner::Planner;
 use super::relation::{Kind, Relation};
-use super::value::{Conditions, Slot, Test, Value, with_slots};
-use crate::direct::Scalar;
+use super::value::{Conditions, Slot, Test, Value};
 use std::sync::Arc;
 use types::Datum;
 
@@ -279,20 +278,7 @@ impl Planner<'_> {
     ) -> Option<Node> {
         let mut nodes = Vec::new();
         for (part, own) in parts {
-            let in_part = |slot| {
-                Scalar::Column(
-                    columns
-                        .iter()
-                        .position(|it| *it == slot)
-                        .map_or(slot, |at| own[at]),
-                )
-            };
-            let moved = |it: &Arc<Value>| {
-                Arc::new(Value {
-                    is_hashable: it.is_hashable,
-                    ..Value::new(with_slots(&it.scalar, in_part), Vec::new())
-                })
-            };
+            let moved = |it: &Arc<Value>| Arc::new(it.moved(columns, own));
             let node = self.best(
                 part,
                 &conditions.iter().map(moved).collect::<Vec<_>>(),

@@ -121,6 +121,10 @@ impl Planner<'_> {
         .ok();
         let (skip, fetch) = known.unwrap_or((0, limit.fetch.as_ref().map(|_| UNKNOWN_LIMIT)));
         let fetch = fetch.map_or(f64::INFINITY, |rows| rows.max(1) as f64);
+        let (skip, fetch) = match limit.gives_skipped {
+            true => (0, skip as f64 + fetch),
+            false => (skip, fetch),
+        };
         let taken = Demand {
             rows: skip as f64 + fetch.min(demand.rows),
             ..demand

@@ -7,7 +7,7 @@ use crate::functions::aggregates::Accumulator;
 use crate::rows::cost;
 use crate::rows::plan::{Aggregate, GroupingSets, Node, Order};
 use crate::rows::value::Slot;
-use types::{Datum, Row};
+use types::{Datum, Row, SqlType};
 
 /// What one aggregate keeps of one group.
 enum Partial {
@@ -181,7 +181,7 @@ impl<'e> Execution<'e> {
         let distinct = aggregate
             .arguments
             .iter()
-            .filter(|_| aggregate.is_distinct)
+            .filter(|slot| aggregate.is_distinct && self.types[**slot] != SqlType::Json)
             .map(|slot| Order::ascending(*slot));
         let keys = self.keys(
             slots,

@@ -349,7 +349,8 @@ impl<'e> Execution<'e> {
                 .transpose()
         });
         let (skip, fetch) = limits(skip?.as_ref(), fetch?.as_ref(), &[], self.ctx)?;
-        Ok(skip..skip.saturating_add(fetch.unwrap_or(usize::MAX)))
+        let first = if limit.gives_skipped { 0 } else { skip };
+        Ok(first..skip.saturating_add(fetch.unwrap_or(usize::MAX)))
     }
 
     /// Runs a node until the consumer says `false`.

@@ -1,0 +1,93 @@
+//! The first rows of an ordered UNION ALL are among the first rows of its parts. So each part gets the order and the limit too, and can
+//! follow an index of its own.
+
+use super::joins::restricted;
+use crate::rows::plan::{Limit, Order, Step};
+use crate::rows::planner::Planner;
+use crate::rows::relation::{Kind, Relation};
+use crate::rows::value::{Conditions, Slot};
+use std::sync::Arc;
+
+impl Planner<'_> {
+    /// The input of a limit.
+    pub(super) fn with_limited_parts(&self, mut input: Relation, limit: &Limit) -> Relation {
+        if limit.fetch.is_some() && limit.inputs.is_empty() {
+            let limit = Limit {
+                gives_skipped: true,
+                ..limit.clone()
+            };
+            self.limit_parts(&mut input, &limit, &[], Vec::new());
+        }
+        input
+    }
+
+    /// `order` and `conditions` are those between the limit and this relation. Returns whether it has changed.
+    fn limit_parts(
+        &self,
+        relation: &mut Relation,
+        limit: &Limit,
+        order: &[Order],
+        mut conditions: Conditions,
+    ) -> bool {
+        let has_changed = match &mut relation.kind {
+            Kind::Step(Step::Compute(values), input) => {
+                let is_read = |slot| conditions.iter().any(|it| it.reads.contains(slot));
+                !values.iter().any(|(slot, _)| is_read(slot))
+                    && self.limit_parts(input, limit, order, conditions)
+            }
+            Kind::Ordered(own, input) if order.is_empty() => {
+                self.limit_parts(input, limit, own, conditions)
+            }
+            Kind::Join(join) if join.conditions.iter().all(|it| it.subqueries.is_empty()) => {
+                conditions.extend(join.conditions.iter().cloned());
+                match &mut join.members[..] {
+                    [only] if only.optional.is_none() => {
+                        self.limit_parts(&mut only.relation, limit, order, conditions)
+                    }
+                    _ => false,
+                }
+            }
+            Kind::Union(parts, columns) if !order.is_empty() => {
+                let limited = |(part, own): (Relation, Vec<Slot>)| {
+                    let Some(order) = self.order_of_part(order, columns, &own) else {
+                        return (part, own);
+                    };
+                    let moved = conditions
+                        .iter()
+                        .map(|it| Arc::new(it.moved(columns, &own)));
+                    (
+                        first_rows(restricted(part, moved.collect()).0, order, limit),
+                        own,
+                    )
+                };
+                *parts = std::mem::take(parts).into_iter().map(limited).collect();
+                true
+            }
+            _ => false,
+        };
+        if has_changed {
+            // It may read more from outside now.
+            let kind = std::mem::replace(&mut relation.kind, Kind::Join(Default::default()));
+            *relation = Relation::new(kind, relation.slots.clone());
+        }
+        has_changed
+    }
+
+    /// `None` unless the keys are among the union's `columns`, and those of the part sort alike.
+    fn order_of_part(&self, order: &[Order], columns: &[Slot], own: &[Slot]) -> Option<Vec<Order>> {
+        let in_part = |key: &Order| {
+            let slot = own[columns.iter().position(|it| *it == key.slot)?];
+            (self.made.types[slot] == self.made.types[key.slot]).then_some(Order { slot, ..*key })
+        };
+        order.iter().map(in_part).collect()
+    }
+}
+
+fn first_rows(rows: Relation, order: Vec<Order>, limit: &Limit) -> Relation {
+    let slots = rows.slots.clone();
+    let sorted = Relation::new(Kind::Ordered(order, Box::new(rows)), slots.clone());
+    Relation::new(
+        Kind::Step(Step::Limit(limit.clone()), Box::new(sorted)),
+        slots,
+    )
+}
