@@ -33,6 +33,7 @@ mod shaken;
 mod slt;
 mod spread;
 mod stage;
+mod tenants;
 mod two_phase;
 mod upserts;
 mod with_queries;

@@ -6,7 +6,8 @@
 //! checked when they are planned (`query::permission`, `dml::permission`), and running a plan costs nothing more. Only functions
 //! that take objects as values, such as `nextval`, check when they run. Definitions check in `ddl::access`.
 //!
-//! All of them ask [`Rights`].
+//! All of them ask [`Rights`]. CONNECT guards all that is in a database, so no id leads into another one
+//! ([`crate::catalog::Catalog::is_elsewhere`]).
 
 pub mod acl;
 pub mod object;

@@ -1,9 +1,10 @@
 //! What all objects with an owner have in common, whatever their descriptors are.
 
-use super::{Acl, Grants, PUBLIC, Privileges};
+use super::{Acl, Authority, Grants, PUBLIC, Privileges};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::*;
 use crate::catalog::routines::Routine;
+use crate::catalog::row_types::DERIVED_ID_STEP;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
@@ -161,6 +162,24 @@ impl Catalog {
     /// Of all databases.
     pub fn objects(&self) -> impl Iterator<Item = Object<'_>> {
         self.object_ids().filter_map(|oid| self.object(oid))
+    }
+
+    /// Whether the object is within another database than this one. Ids are of the whole cluster and clients can write them,
+    /// so what takes one from a client treats such an object as missing.
+    pub fn is_elsewhere(&self, oid: ObjectId, database: ObjectId) -> bool {
+        let oid = oid % DERIVED_ID_STEP;
+        let home = match (self.object(oid), self.table_of_index(oid)) {
+            (Some(object), _) => (object.kind != ObjectKind::Database).then_some(object.database),
+            (_, Some(table)) => Some(table.database),
+            _ if oid < FIRST_USER_OBJECT_ID => None,
+            _ => match self.table_of_constraint(oid) {
+                Some(table) => Some(table.database),
+                None => (self.lesser(oid))
+                    .and_then(|own| Some(self.schema(own.schema)?.database))
+                    .or_else(|| Some(self.domain_check(oid)?.0.database)),
+            },
+        };
+        database != Authority::SYSTEM.database && home.is_some_and(|home| home != database)
     }
 
     /// Positions and names of the columns of a table or view.

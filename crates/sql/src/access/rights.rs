@@ -35,7 +35,8 @@ pub struct Authority {
 pub enum Actor {
     /// The owner of a routine with SECURITY DEFINER, or the role of a trigger.
     Role(ObjectId),
-    /// The owner of an index or a materialized view that is built. Its code is not trusted: what it sets is undone.
+    /// The owner of an index or a materialized view that is built. Its code is not trusted: what it sets is undone,
+    /// and it can make no temporary objects or prepared statements.
     Owner(ObjectId),
 }
 

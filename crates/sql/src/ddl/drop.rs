@@ -136,10 +136,7 @@ async fn drop_relations(
             (Relation::Sequence(sequence), "sequence") => sequence.owner,
             (other, _) => return Err(wrong_kind_to_drop(&name, kind, other)),
         };
-        // The owner of a schema may drop all that is in it.
-        if d.owned(relation.schema()).is_err() {
-            d.must_own(owner, kind, &name)?;
-        }
+        d.may_drop(relation.schema(), owner, kind, &name)?;
         first.get_or_insert_with(|| format!("{kind} {name}"));
         wanted.push(relation);
     }
@@ -510,7 +507,7 @@ async fn drop_index(
             return Ok(());
         }
     };
-    d.must_own(table.owner, "index", &name)?;
+    d.may_drop(table.schema, table.owner, "index", &name)?;
     let table = d.lock_table(table.oid).await?;
     let constraint = table.primary_key.as_ref().is_some_and(|key| key.oid == oid)
         || table

@@ -68,7 +68,7 @@ pub(super) async fn drop_types(
                 continue;
             }
         };
-        d.must_own(named.owner, "type", &named.name)?;
+        d.may_drop(named.schema, named.owner, "type", &named.name)?;
         wanted.push(d.lock_type(named.oid).await?);
     }
     let Some(first) = wanted.first() else {

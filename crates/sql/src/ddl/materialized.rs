@@ -9,6 +9,7 @@ use super::constraints::index_positions;
 use super::context::wrong_kind;
 use super::names::object_name;
 use super::{DdlContext, cleanup, create_table, rows};
+use crate::access::Privileges;
 use crate::catalog::descriptor::*;
 use crate::catalog::shared::CatalogChange;
 use crate::catalog::store::NameKind;
@@ -109,7 +110,7 @@ pub async fn lock(
     let Relation::Table(table) = d.require(schema.as_deref(), &name)? else {
         return Err(wrong_kind(&name, "a table or materialized view"));
     };
-    d.must_own(table.owner, table.kind(), &name)?;
+    d.rights().require(table.object(), Privileges::MAINTAIN)?;
     if table.materialized.is_none() {
         return Err(Error::new(
             SqlState::FEATURE_NOT_SUPPORTED,

@@ -37,6 +37,9 @@ impl DdlContext<'_> {
 
     /// The session's temporary schema under one of its names; it is made when it is first needed.
     pub(super) fn temporary_schema(&mut self, name: &str) -> Result<Arc<Schema>> {
+        if let Ok((_, session)) = self.statement.effects.session() {
+            session.refuse_if_restricted("create temporary table")?;
+        }
         if let Some(database) = self.catalog.database(self.database)
             && self
                 .rights()

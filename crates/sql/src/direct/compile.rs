@@ -355,13 +355,7 @@ impl<'p> Builder<'p> {
         if lock.is_some() && !self.steps.iter().any(Step::is_volatile) {
             self.lower_filters();
         }
-        let mut conditions = Vec::new();
-        while let Some(Step::Filter(_)) = self.steps.first() {
-            if let Step::Filter(condition) = self.steps.remove(0) {
-                conditions.extend_from_slice(super::access::conjuncts(&condition));
-            }
-        }
-        let waiting: Vec<Scalar> = conditions.extract_if(.., |it| it.waits()).collect();
+        let (mut conditions, waiting) = self.take_filters();
         if waiting.iter().any(Scalar::is_volatile) {
             return None;
         }
@@ -453,6 +447,23 @@ impl<'p> Builder<'p> {
             plain,
             lock,
         })
+    }
+
+    /// The terms of the first filters: those for the scan, and those that come after it, in their order. A call that waits may
+    /// be a policy's, so only comparisons of later filters pass it ([`crate::query::barrier`]).
+    fn take_filters(&mut self) -> (Vec<Scalar>, Vec<Scalar>) {
+        let (mut early, mut late) = (Vec::new(), Vec::new());
+        while let Some(Step::Filter(condition)) = self.steps.first() {
+            let is_barred = !late.is_empty();
+            let terms = super::access::conjuncts(condition).iter().cloned();
+            let (waiting, mut others): (Vec<_>, Vec<_>) = terms.partition(Scalar::waits);
+            early.extend(
+                others.extract_if(.., |it| !is_barred || it.only_compares(&(0..usize::MAX))),
+            );
+            late.extend(others.into_iter().chain(waiting));
+            self.steps.remove(0);
+        }
+        (early, late)
     }
 
     /// Takes conditions on the columns of a view or subquery below its select list, where an index can have them.

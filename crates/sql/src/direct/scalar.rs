@@ -291,6 +291,21 @@ impl Scalar {
         });
     }
 
+    /// Whether it only compares these columns: it cannot fail on them, and cannot tell equal values apart.
+    pub(crate) fn only_compares(&self, own: &std::ops::Range<usize>) -> bool {
+        let reads_own = |scalar: &Scalar| {
+            scalar.any(&mut |it| matches!(it, Scalar::Column(place) if own.contains(place)))
+        };
+        !self.any(&mut |part| match part {
+            Scalar::Call { function, .. } if function.name == "op = any" => false,
+            Scalar::Call { .. } | Scalar::Cast { .. } | Scalar::Like { .. } => {
+                super::choice::plain_column(part).is_none() && reads_own(part)
+            }
+            Scalar::Physical(physical) => physical.places().iter().any(|it| own.contains(it)),
+            _ => false,
+        })
+    }
+
     /// Replaces the outermost parts for which `replace` has something.
     pub(crate) fn rewrite(&mut self, replace: &mut dyn FnMut(&Scalar) -> Option<Scalar>) {
         match replace(self) {

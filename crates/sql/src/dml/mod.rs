@@ -562,7 +562,7 @@ fn naming_rights<'a>(planner: &Planner<'a>) -> crate::access::Rights<'a> {
     {
         // Its name was looked up when the view or the rule was defined.
         Some(_) => crate::access::Authority::SYSTEM.rights(planner.catalog),
-        None => planner.rights(),
+        None => planner.author_rights(),
     }
 }
 

@@ -22,6 +22,7 @@ use crate::query::returned::Surrounding;
 use crate::query::{CastContext, Planner, Runtime, names};
 use crate::waiting::settled;
 use sqlparser::ast;
+use std::ops::ControlFlow;
 use types::{Datum, Result, SqlType};
 
 /// What policies ask of a statement's rows.
@@ -42,6 +43,20 @@ pub struct RowChecks(Vec<(Option<String>, RowCheck)>);
 enum RowCheck {
     Scalar(Scalar),
     Query(Box<RowQuery>),
+}
+
+/// Through a view or a rule, the subqueries of policies read as its owner.
+struct ReadAs(ObjectId);
+
+impl ast::VisitorMut for ReadAs {
+    type Break = ();
+
+    fn pre_visit_table_factor(&mut self, factor: &mut ast::TableFactor) -> ControlFlow<()> {
+        if matches!(factor, ast::TableFactor::Table { args: None, .. }) {
+            Mark::As(self.0).put_on(factor);
+        }
+        ControlFlow::Continue(())
+    }
 }
 
 /// A table as a marked FROM item.
@@ -276,7 +291,16 @@ impl RowChecks {
         commands: &[Command],
         rows: Rows,
     ) -> Result<RowChecks> {
-        let conditions = planner.target_rights().conditions(table, commands, rows)?;
+        let rights = planner.target_rights();
+        let mut conditions = rights.conditions(table, commands, rows)?;
+        if rights.authority != planner.settings.authority {
+            for condition in &mut conditions {
+                let _ = syntax::walk::visit_mut(
+                    &mut condition.expr,
+                    &mut ReadAs(rights.authority.role),
+                );
+            }
+        }
         RowChecks::of(
             planner,
             table,

@@ -1,5 +1,6 @@
 //! Functions about partitioned tables and their indexes.
 
+use super::catalog_functions::object_at;
 use super::define::*;
 use super::{Registry, Volatility};
 use crate::catalog::descriptor::ObjectId;
@@ -14,13 +15,13 @@ pub(super) fn register(registry: &mut Registry) {
     d.strict("pg_get_partkeydef(oid) text", |ctx, args| {
         let shown = ctx
             .catalog
-            .table(oid(args, 0)?)
+            .table(object_at(ctx, args, 0)?)
             .and_then(|it| key_definition(it))
             .map(|it| with_types(ctx, &it));
         shown.map_or(Ok(Datum::Null), text_datum)
     });
     d.strict("pg_partition_root(regclass) regclass", |ctx, args| {
-        Ok(ancestors(&ctx.catalog, oid(args, 0)?)
+        Ok(ancestors(&ctx.catalog, object_at(ctx, args, 0)?)
             .pop()
             .map_or(Datum::Null, Datum::Oid))
     });
@@ -29,7 +30,7 @@ pub(super) fn register(registry: &mut Registry) {
         |ctx, args| {
             set(
                 SqlType::Regclass,
-                ancestors(&ctx.catalog, oid(args, 0)?)
+                ancestors(&ctx.catalog, object_at(ctx, args, 0)?)
                     .into_iter()
                     .map(Datum::Oid),
             )
@@ -40,7 +41,7 @@ pub(super) fn register(registry: &mut Registry) {
         |ctx, args| {
             set(
                 SqlType::Regclass,
-                tree(&ctx.catalog, oid(args, 0)?)
+                tree(&ctx.catalog, object_at(ctx, args, 0)?)
                     .iter()
                     .map(|(it, _)| Datum::Oid(*it)),
             )
@@ -54,7 +55,9 @@ pub(super) fn register(registry: &mut Registry) {
             };
             set(
                 SqlType::Regclass,
-                tree(&ctx.catalog, oid(args, 0)?).iter().map(parent_of),
+                tree(&ctx.catalog, object_at(ctx, args, 0)?)
+                    .iter()
+                    .map(parent_of),
             )
         },
     );
@@ -65,7 +68,9 @@ pub(super) fn register(registry: &mut Registry) {
                 |(it, _): &(ObjectId, i32)| Datum::Bool(!is_partitioned(&ctx.catalog, *it));
             set(
                 SqlType::Bool,
-                tree(&ctx.catalog, oid(args, 0)?).iter().map(is_leaf),
+                tree(&ctx.catalog, object_at(ctx, args, 0)?)
+                    .iter()
+                    .map(is_leaf),
             )
         },
     );
@@ -74,7 +79,7 @@ pub(super) fn register(registry: &mut Registry) {
         |ctx, args| {
             set(
                 SqlType::Int4,
-                tree(&ctx.catalog, oid(args, 0)?)
+                tree(&ctx.catalog, object_at(ctx, args, 0)?)
                     .iter()
                     .map(|(_, level)| Datum::Int4(*level)),
             )

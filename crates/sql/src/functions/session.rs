@@ -23,11 +23,14 @@ pub(super) fn register(registry: &mut Registry) {
 /// The object id of a sequence on which the role has one of these privileges, 42809 for anything else.
 fn sequence(context: &StatementContext, args: &[Datum], any: Privileges) -> Result<u32> {
     let oid = oid(args, 0)?;
-    if let Some(sequence) = context.catalog.sequence(oid) {
+    let is_here = !context
+        .catalog
+        .is_elsewhere(oid, context.settings.authority.database);
+    if let Some(sequence) = context.catalog.sequence(oid).filter(|_| is_here) {
         context.rights().require(sequence.object(), any)?;
         return Ok(oid);
     }
-    Err(match context.catalog.relation(oid) {
+    Err(match context.catalog.relation(oid).filter(|_| is_here) {
         Some(relation) => Error::new(
             SqlState::WRONG_OBJECT_TYPE,
             format!("\"{}\" is not a sequence", relation_name(&relation)),
@@ -74,6 +77,8 @@ const WAITING: &[&str] = &[
     "pg_total_relation_size",
     "pg_database_size",
     "set phantom.changes",
+    "set pg_logical_slot_peek_changes",
+    "set pg_logical_slot_peek_binary_changes",
     crate::query::subquery_calls::NAME,
     "pg_create_logical_replication_slot",
     "pg_drop_replication_slot",

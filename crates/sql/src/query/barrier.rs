@@ -2,7 +2,7 @@
 //!
 //! A condition that fails, or calls a function, tells of every row that it is evaluated on. No rule of DataFusion takes a
 //! condition through a LIMIT, so the barrier is a LIMIT that is never reached. [`PassHarmless`] lets those through that cannot
-//! tell anything, so that keys are still used. The direct executor evaluates conditions in their order, and needs no barrier.
+//! tell anything, so that keys are still used. The direct executor keeps filters in their order, but for such conditions.
 
 use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;

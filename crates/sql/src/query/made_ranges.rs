@@ -74,7 +74,7 @@ pub(crate) fn constructed(
         Some(oid) => catalog.named_type(oid).cloned(),
         None => catalog.resolve_type(database, search_path, schema.as_deref(), &name),
     };
-    found.filter(|it| is_made(it))
+    found.filter(|it| is_made(it) && it.database == database)
 }
 
 impl Binder<'_> {

@@ -167,13 +167,17 @@ pub fn parse(
                     .lookup(schema.unwrap_or("pg_catalog"), name)
                     .map(|t| t.oid)
             };
+            let path = settings
+                .authority
+                .rights(catalog)
+                .usable(&settings.search_path);
             let stored = database.and_then(|database| {
                 catalog
-                    .resolve(database, &settings.search_path, schema, name)
+                    .resolve(database, &path, schema, name)
                     .map(|relation| relation.oid())
                     .or_else(|| {
                         catalog
-                            .resolve_type(database, &settings.search_path, schema, name)?
+                            .resolve_type(database, &path, schema, name)?
                             .class_oid()
                     })
             });
@@ -210,6 +214,7 @@ pub fn show(oid: u32, from: &SqlType, catalog: &Catalog, settings: &ExprSettings
         return NO_OBJECT.into();
     }
     let name = match from {
+        _ if catalog.is_elsewhere(oid, settings.authority.database) => None,
         SqlType::Regclass => relation_name(oid, catalog, settings),
         SqlType::Regtype => catalog
             .listed_type_name(settings, oid)
@@ -267,8 +272,12 @@ fn relation_name(oid: u32, catalog: &Catalog, settings: &ExprSettings) -> Option
             (t.database, t.schema, name)
         }
     };
+    let path = settings
+        .authority
+        .rights(catalog)
+        .usable(&settings.search_path);
     let visible = catalog
-        .resolve(database, &settings.search_path, None, &name)
+        .resolve(database, &path, None, &name)
         .is_some_and(|found| found.oid() == oid);
     if visible {
         return Some(quote_ident(&name));

@@ -162,6 +162,15 @@ impl<'p> Permission<'p> {
         Ok(())
     }
 
+    /// Whether the value has a column that the role may not read.
+    pub fn refuses(&self, value: &Expr) -> bool {
+        let mut refused = self
+            .watched
+            .iter()
+            .filter(|(.., refusal)| refusal.is_some());
+        refused.any(|(column, ..)| value.column_refs().contains(column))
+    }
+
     /// To be told of every value that is made of columns by their names.
     pub fn uses(&mut self, expr: &Expr) -> Result<()> {
         if self.watched.is_empty() {
@@ -287,6 +296,9 @@ impl<'p> Binder<'p> {
         let is_stored = self.is_in_view_or_policy() || self.planner.surrounding.is_stored;
         match is_stored {
             true => crate::access::Authority::SYSTEM.rights(self.planner.catalog),
+            false if self.permission.rights.authority == self.planner.settings.authority => {
+                self.planner.author_rights()
+            }
             false => self.permission.rights.clone(),
         }
     }

@@ -257,10 +257,11 @@ impl<'a> Planner<'a> {
         let mut binder = Binder::new(self, declared.to_vec());
         let (_, scope) = binder.surrounded(|binder| binder.from(from, None))?;
         let columns = scope.relations.iter().flat_map(|relation| {
-            let columns = relation
-                .columns
-                .iter()
-                .filter(|it| with_hidden || !it.hidden);
+            let columns = relation.columns.iter().filter(|it| match with_hidden {
+                // These are fetched in case that they are named, which is checked apart.
+                true => !binder.permission.refuses(&it.value.expr),
+                false => !it.hidden,
+            });
             let names = columns.map(|column| column.name.clone());
             let witness = with_hidden && relation.row.nullable;
             let names = names.chain(witness.then(|| super::WITNESS.into()));

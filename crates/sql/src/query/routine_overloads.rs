@@ -237,8 +237,13 @@ impl Binder<'_> {
     }
 
     fn default_argument(&mut self, text: &str) -> Result<Typed> {
+        let mut default = syntax::expression(text)?;
+        let _ = syntax::walk::expressions_mut(&mut default, |part| {
+            self.planner.mark_bound_call(part);
+            std::ops::ControlFlow::<()>::Continue(())
+        });
         self.expr(
-            &syntax::expression(text)?,
+            &default,
             &Site::plain(&Scope::default(), "DEFAULT expressions"),
         )
     }

@@ -3,11 +3,12 @@
 //! EXECUTE is asked of the session's role, also within a view or a policy. Their calls were bound when they were defined, so a
 //! role cannot get at hidden values by giving a function of its own a built-in one's name.
 
+use super::Planner;
 use super::binder::Binder;
 use crate::access::{Authority, Privileges, Rights};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::ObjectId;
-use crate::catalog::routines::Routine;
+use crate::catalog::routines::{Language, Routine, pseudo};
 use crate::pg_catalog::relations::schema_name;
 use sqlparser::ast;
 use std::sync::Arc;
@@ -15,6 +16,25 @@ use types::Result;
 
 /// Where no name of a statement's own text stands.
 const BOUND_LINE: u64 = u64::MAX;
+
+/// The same for [`mark_author`]. The column is the role.
+const AUTHOR_LINE: u64 = u64::MAX - 2;
+
+/// For a call in a rule, which is kept by name: it is looked up for the rule's owner.
+pub(crate) fn mark_author(call: &mut ast::ObjectName, owner: ObjectId) {
+    if let Some(ast::ObjectNamePart::Identifier(name)) = call.0.last_mut() {
+        name.span.start = sqlparser::tokenizer::Location::new(AUTHOR_LINE, owner.into());
+    }
+}
+
+fn marked_author(call: &ast::ObjectName) -> Option<ObjectId> {
+    let place = call.0.last()?.as_ident()?.span.start;
+    place
+        .column
+        .try_into()
+        .ok()
+        .filter(|_| place.line == AUTHOR_LINE)
+}
 
 /// For a call in a view's text that becomes a part of a statement.
 pub(crate) fn mark_bound(catalog: &Catalog, database: ObjectId, call: &mut ast::ObjectName) {
@@ -33,6 +53,43 @@ pub(crate) fn mark_bound(catalog: &Catalog, database: ObjectId, call: &mut ast::
     }
 }
 
+impl<'a> Planner<'a> {
+    /// The routine that the statement is of, if the names in its body were looked up when it was defined.
+    pub(super) fn standard_body(&self) -> Option<&Arc<Routine>> {
+        self.routine_around().filter(|it| {
+            it.language == Language::StandardSql && !it.types().any(pseudo::is_polymorphic)
+        })
+    }
+
+    /// Those that need USAGE on the schemas which the statement names: in a standard body, the owner's.
+    pub(crate) fn author_rights(&self) -> Rights<'a> {
+        match self.standard_body() {
+            Some(routine) => self.rights().of(routine.owner),
+            None => self.rights(),
+        }
+    }
+
+    /// For a part of a parameter's default: a call with a schema, an id or a built-in name keeps its meaning.
+    pub(crate) fn mark_bound_call(&self, part: &mut ast::Expr) {
+        if let ast::Expr::Function(call) = part
+            && let [schema @ .., ast::ObjectNamePart::Identifier(name)] = &mut call.name.0[..]
+            && (!schema.is_empty() || self.needs_no_path(&super::names::fold(name)))
+        {
+            name.span.start.line = BOUND_LINE;
+        }
+    }
+
+    /// Whether a function's name has an id, or is a built-in one.
+    fn needs_no_path(&self, name: &str) -> bool {
+        super::type_names::kept_id(name).is_some() || !self.registry.overloads(name).is_empty()
+    }
+
+    fn routine_around(&self) -> Option<&Arc<Routine>> {
+        self.catalog
+            .routine(*self.surrounding.variables?.within.last()?)
+    }
+}
+
 impl<'p> Binder<'p> {
     pub(super) fn visible_routines(
         &self,
@@ -45,14 +102,17 @@ impl<'p> Binder<'p> {
         let is_bound = parts.any(|part| part.span.start.line == BOUND_LINE)
             || self.is_in_view_or_policy()
             || around.is_stored && !around.is_unchecked;
+        let author = marked_author(written).or_else(|| Some(planner.standard_body()?.owner));
         let rights = if is_bound {
             Authority::SYSTEM.rights(planner.catalog)
+        } else if let Some(author) = author {
+            planner.rights().of(author)
         } else {
             self.caller()
         };
         if let Some(oid) = super::type_names::kept_id(name) {
             // A client can write such a name, too.
-            let found = planner.catalog.routine(oid);
+            let found = (planner.catalog.routine(oid)).filter(|it| it.database == planner.database);
             if let Some(routine) = found {
                 rights.use_schema(&schema_name(planner.catalog, routine.schema))?;
             }
@@ -63,11 +123,12 @@ impl<'p> Binder<'p> {
         let mut found = planner
             .catalog
             .resolve_routines(planner.database, &path, schema, name);
-        if is_bound
+        if (is_bound || author.is_some() && planner.needs_no_path(name))
             && schema.is_none()
-            && (!around.is_definition || !planner.registry.overloads(name).is_empty())
+            && (!around.is_definition || planner.needs_no_path(name))
         {
-            found.retain(|routine| rights.of(routine.owner).is_superuser);
+            let author = author.filter(|_| !is_bound);
+            found.retain(|it| Some(it.owner) == author || rights.of(it.owner).is_superuser);
         }
         Ok(found)
     }
@@ -84,11 +145,7 @@ impl<'p> Binder<'p> {
     /// The parts of an aggregate are its owner's choice.
     fn caller(&self) -> Rights<'p> {
         let rights = self.planner.rights();
-        let within = self
-            .planner
-            .surrounding
-            .variables
-            .and_then(|it| self.planner.catalog.routine(*it.within.last()?));
+        let within = self.planner.routine_around();
         match within.filter(|routine| routine.aggregate.is_some()) {
             Some(aggregate) => rights.of(aggregate.owner),
             None => rights,

@@ -7,7 +7,8 @@
 //! - above OFFSET without LIMIT, below which it would move a sort;
 //! - below a window that collects values, which it would compute backwards to spare a sort.
 //!
-//! Besides, a filter computes a term with calls only for the rows that the terms before it leave open, as in `a <> 0 AND 10 / a > 1`.
+//! Besides, a filter computes a term with calls only for the rows that the terms before it leave open, as in `a <> 0 AND 10 / a > 1`,
+//! and the branches of a CASE stay in the condition of their join ([`KeepBranches`]).
 
 use super::one_input::{OneInput, Passing};
 use crate::walk::Walk;
@@ -26,9 +27,11 @@ use datafusion::physical_expr::{
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::ensure_requirements::EnsureRequirements;
 use datafusion::physical_optimizer::filter_pushdown::FilterPushdown;
+use datafusion::physical_optimizer::projection_pushdown::ProjectionPushdown;
 use datafusion::physical_plan::filter::{FilterExec, FilterExecBuilder};
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec};
 use datafusion::physical_plan::limit::GlobalLimitExec;
+use datafusion::physical_plan::projection::remove_unnecessary_projections;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{
     ExecutionPlan, ExecutionPlanProperties, PlanProperties, replace_children_if_necessary,
@@ -56,6 +59,12 @@ impl Safeguards {
             FilterPushdown::new_post_optimization(),
         ];
         rules.retain(|rule| wrong.iter().all(|it| it.name() != rule.name()));
+        for rule in rules
+            .iter_mut()
+            .filter(|it| it.name() == KeepBranches.name())
+        {
+            *rule = Arc::new(KeepBranches);
+        }
         let next = EnsureRequirements::new();
         let place = rules.iter().position(|rule| rule.name() == next.name());
         let place = place.expect("DataFusion has the rule that places sorts");
@@ -70,6 +79,33 @@ impl PhysicalOptimizerRule for Safeguards {
 
     fn name(&self) -> &str {
         "safeguards"
+    }
+
+    fn schema_check(&self) -> bool {
+        true
+    }
+}
+
+/// In the place of DataFusion's rule that computes parts of a join's condition for all rows of one side, also those that a CASE
+/// guards. Changes through a `security_barrier` view rely on such a guard.
+#[derive(Debug)]
+struct KeepBranches;
+
+impl PhysicalOptimizerRule for KeepBranches {
+    fn optimize(&self, plan: Step, options: &ConfigOptions) -> Result<Step> {
+        let guards = |term: &Term| Ok(term.downcast_ref::<CaseExpr>().is_some());
+        let has_guard = plan.exists(|step| {
+            let filter = step.downcast_ref().and_then(NestedLoopJoinExec::filter);
+            filter.map_or(Ok(false), |it| it.expression().exists(guards))
+        })?;
+        match has_guard {
+            true => plan.transform_down(remove_unnecessary_projections).data(),
+            false => ProjectionPushdown::new().optimize(plan, options),
+        }
+    }
+
+    fn name(&self) -> &str {
+        "ProjectionPushdown"
     }
 
     fn schema_check(&self) -> bool {

@@ -32,7 +32,8 @@ pub fn in_catalog(
     let refusal = std::cell::Cell::new(None);
     let found = sql_type_with(data_type, &|schema, name| {
         if let Some((name, oid)) = kept_parts(name) {
-            return Some(catalog.kept_type(name, oid)?.sql_type.clone());
+            let named = catalog.kept_type(name, oid)?;
+            return (!catalog.is_elsewhere(oid, database)).then(|| named.sql_type.clone());
         }
         let find = |name: &str| catalog.resolve_sql_type(database, search_path, schema, name);
         let found = find(name);
@@ -81,7 +82,8 @@ pub fn domain(
     let found = std::cell::RefCell::new(None);
     sql_type_with(name, &|schema, name| {
         let by_name = |name: &str| catalog.resolve_type(database, search_path, schema, name);
-        let own = kept_id(name).map_or_else(|| by_name(name), |oid| catalog.any_type(oid));
+        let kept = kept_id(name).filter(|oid| !catalog.is_elsewhere(*oid, database));
+        let own = kept.map_or_else(|| by_name(name), |oid| catalog.any_type(oid));
         let (named, array) = match own {
             Some(own) => (own, array),
             None => (by_name(name.strip_prefix('_')?)?, true),
@@ -290,6 +292,7 @@ pub fn shown(text: &str, catalog: &Catalog, database: ObjectId, search_path: &[S
         let after = &rest[at + KEPT.len()..];
         let digits = after.bytes().take_while(u8::is_ascii_digit).count();
         let oid = after[..digits].parse().ok();
+        let oid = oid.filter(|oid| !catalog.is_elsewhere(*oid, database));
         let extension = oid.and_then(|oid| {
             catalog
                 .extension(oid)

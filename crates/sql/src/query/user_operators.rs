@@ -56,15 +56,19 @@ impl<'p> Binder<'p> {
                 .find(|it| it.oid == oid && it.operator().is_some());
             let own = own.ok_or_else(|| undefined(&symbol, &types))?;
             // A client can write such a name, too.
-            if !self.is_in_bound_text() {
+            if !self.is_in_bound_text() || planner.standard_body().is_some() {
                 rights.use_schema(&schema_name(planner.catalog, own.schema))?;
             }
             return self.best_operator(&[own], Vec::new(), &types);
         }
         let path = rights.usable(&planner.settings.search_path);
         let name = (schema.as_deref(), symbol.as_str());
-        let named =
+        let mut named =
             (planner.catalog).resolve_lesser(planner.database, &path, LesserKind::Operator, name);
+        // In a rule's action, no other role's operator takes the place of a built-in one.
+        if let (Some(owner), None) = (planner.surrounding.rule_owner, &schema) {
+            named.retain(|it| it.owner == owner || rights.of(it.owner).is_superuser);
+        }
         let Some(first) = named.first() else {
             return Ok(None);
         };
@@ -168,6 +172,7 @@ impl<'p> Binder<'p> {
     fn is_in_bound_text(&self) -> bool {
         let around = &self.planner.surrounding;
         self.is_in_view_or_policy()
+            || self.planner.standard_body().is_some()
             || around.through_view.is_some()
             || around.is_stored && !around.is_unchecked
     }

@@ -178,17 +178,7 @@ impl Value {
 
     /// Whether it only compares these slots: it cannot fail on them, and cannot tell equal values apart.
     pub fn only_compares(&self, own: &Range<Slot>) -> bool {
-        let reads_own = |scalar: &Scalar| {
-            scalar.any(&mut |it| matches!(it, Scalar::Column(slot) if own.contains(slot)))
-        };
-        self.subqueries.is_empty()
-            && !self.scalar.any(&mut |part| match part {
-                Scalar::Call { function, .. } if function.name == "op = any" => false,
-                Scalar::Call { .. } | Scalar::Cast { .. } | Scalar::Like { .. } => {
-                    plain_column(part).is_none() && reads_own(part)
-                }
-                _ => false,
-            })
+        self.subqueries.is_empty() && self.scalar.only_compares(own)
     }
 
     /// Whether it cannot hold where all these slots are NULL.

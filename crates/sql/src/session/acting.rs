@@ -3,9 +3,11 @@
 use super::Session;
 use super::settings::SettingsMark;
 use super::shared::SessionShared;
-use crate::access::Actor;
+use crate::access::{Actor, denied};
 use crate::catalog::descriptor::ObjectId;
 use std::sync::Arc;
+use syntax::{ChannelStatement, Statement};
+use types::Result;
 
 /// The session has its former role again when this is dropped, also by a cancel request.
 #[must_use]
@@ -15,6 +17,7 @@ pub(super) struct Acting {
     mark: Option<SettingsMark>,
     /// It is not the role that the session had anyway.
     is_other: bool,
+    was_restricted: bool,
 }
 
 impl Session {
@@ -25,16 +28,44 @@ impl Session {
             before: None,
             mark: None,
             is_other: false,
+            was_restricted: false,
         };
         self.shared.with_settings_quietly(|settings| {
             acting.is_other = settings.authority().role != role;
             acting.mark =
                 (acting.is_other && matches!(actor, Actor::Owner(_))).then(|| settings.mark());
+            acting.was_restricted = settings.is_restricted;
+            settings.is_restricted |= acting.mark.is_some();
             acting.before = settings.actor.replace(role);
             acting.is_other
         });
         self.refresh_settings();
         acting
+    }
+
+    /// [`SessionShared::refuse_if_restricted`] of the statements that change a session for good.
+    pub(super) fn may_change_session(&self, statement: &Statement) -> Result<()> {
+        self.shared.refuse_if_restricted(match statement {
+            Statement::Prepare { .. } => "execute PREPARE",
+            Statement::Deallocate(_) => "execute DEALLOCATE",
+            Statement::Discard(_) => "execute DISCARD",
+            Statement::Channel(ChannelStatement::Listen(_)) => "execute LISTEN",
+            Statement::Channel(ChannelStatement::Unlisten(_)) => "execute UNLISTEN",
+            Statement::Declare { hold: true, .. } => "create a cursor WITH HOLD",
+            _ => return Ok(()),
+        })
+    }
+}
+
+impl SessionShared {
+    /// 42501 within the code of an [`Actor::Owner`]. What that left behind would later run with the session's own rights.
+    pub(crate) fn refuse_if_restricted(&self, action: &str) -> Result<()> {
+        match self.settings.lock().is_restricted {
+            true => Err(denied(format!(
+                "cannot {action} within security-restricted operation"
+            ))),
+            false => Ok(()),
+        }
     }
 }
 
@@ -45,6 +76,7 @@ impl Drop for Acting {
                 settings.undo_to(mark);
             }
             settings.actor = self.before;
+            settings.is_restricted = self.was_restricted;
             self.is_other
         });
     }

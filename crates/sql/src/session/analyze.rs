@@ -1,11 +1,12 @@
 //! ANALYZE: see [`crate::statistics`].
 
 use super::Session;
+use crate::access::Privileges;
 use crate::catalog::Relation;
 use types::{Error, Result, SqlState};
 
 impl Session {
-    /// Without names: all tables of the database that the role owns.
+    /// Without names: all tables of the database that the role may maintain.
     pub(super) async fn run_analyze(&mut self, names: &[(Option<String>, String)]) -> Result<()> {
         self.ensure_active();
         self.begin_statement().await?;
@@ -26,7 +27,12 @@ impl Session {
             .database(self.database_oid)
             .is_some_and(|it| ctx.rights().inherits(it.owner));
         for table in tables {
-            if owns_database || ctx.rights().inherits(table.owner) {
+            if owns_database
+                || ctx
+                    .rights()
+                    .on(table.object())
+                    .has_any(Privileges::MAINTAIN)
+            {
                 self.instance.analyze(&table, &ctx.view).await?;
             } else if !names.is_empty() {
                 ctx.effects.warn(Error::new(

@@ -44,6 +44,8 @@ pub struct Settings {
     login: (ObjectId, ObjectId),
     /// See [`crate::access::Actor`].
     pub actor: Option<ObjectId>,
+    /// Code of another [`crate::access::Actor::Owner`] runs, and must leave nothing in the session.
+    pub is_restricted: bool,
     /// Names to tell the client of.
     changed: Vec<&'static str>,
     /// What the client was told last.

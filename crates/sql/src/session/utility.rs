@@ -101,6 +101,7 @@ impl Session {
                 format!("{what} cannot run inside a transaction block"),
             ));
         }
+        self.may_change_session(&prepared.statement)?;
         if run::looks_names_up(&prepared.statement) {
             self.see_definitions().await?;
         }

@@ -99,6 +99,19 @@ impl DdlContext<'_> {
             .map(|()| oid)
     }
 
+    /// [`DdlContext::must_own`] for DROP: the owner of a schema may drop all that is in it.
+    pub(super) fn may_drop(
+        &self,
+        schema: ObjectId,
+        owner: ObjectId,
+        what: &str,
+        name: &str,
+    ) -> Result<()> {
+        self.owned(schema)
+            .map(drop)
+            .or_else(|_| self.must_own(owner, what, name))
+    }
+
     pub(super) async fn change_owner(&mut self, oid: ObjectId, new: ObjectId) -> Result<()> {
         if self.catalog.table(oid).is_some() {
             let table = self.lock_table(oid).await?;

@@ -43,7 +43,15 @@ pub(super) async fn drop_routines(
                 d.notice(format!("{}, skipping", error.message))
             }
             found => {
-                let routine = d.lock_own_routine(found?.oid).await?;
+                let routine = d
+                    .lock_routine(found?.oid, txn::kv::LockMode::Update)
+                    .await?;
+                d.may_drop(
+                    routine.schema,
+                    routine.owner,
+                    routine.kind.name(),
+                    &routine.name,
+                )?;
                 what = shown(d, &routine);
                 plan.routines.insert(routine.oid);
             }

@@ -308,7 +308,7 @@ impl<'a> Known<'a> {
         }
         let rights = match self.is_stored {
             true => Authority::SYSTEM.rights(planner.catalog),
-            false => planner.rights(),
+            false => planner.author_rights(),
         };
         let path = &planner.settings.search_path;
         rights.relation(planner.database, path, schema, name).ok()

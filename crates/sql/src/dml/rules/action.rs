@@ -10,6 +10,7 @@ use crate::dml::updatable::{named_target, quoted};
 use crate::pg_catalog::relations::schema_name;
 use crate::query::names::{fold, mark_as_stored, object_name};
 use crate::query::permission::Mark;
+use crate::query::routine_permission::mark_author;
 use sqlparser::ast::{
     self, Expr, SelectItem, SelectItemQualifiedWildcardKind as Star, VisitMut, VisitorMut,
 };
@@ -363,13 +364,21 @@ impl VisitorMut for Images<'_> {
                 "a relation called NEW or OLD in a rule",
             ));
         }
-        if matches!(factor, ast::TableFactor::Table { args: None, .. }) {
-            Mark::As(self.source.table.owner).put_on(factor);
+        let owner = self.source.table.owner;
+        match factor {
+            ast::TableFactor::Table { args: None, .. } => Mark::As(owner).put_on(factor),
+            ast::TableFactor::Table { name, .. } | ast::TableFactor::Function { name, .. } => {
+                mark_author(name, owner)
+            }
+            _ => {}
         }
         ControlFlow::Continue(())
     }
 
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
+        if let Expr::Function(call) = expr {
+            mark_author(&mut call.name, self.source.table.owner);
+        }
         match self.replacement(expr) {
             Ok(Some(value)) => *expr = value,
             Ok(None) => mark_as_stored(expr),

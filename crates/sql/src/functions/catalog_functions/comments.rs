@@ -30,24 +30,24 @@ pub(super) fn comments(to: &mut Register<'_>) {
             "pg_collation" => {
                 let own = ctx.catalog.collation(
                     crate::pg_catalog::relations::database(ctx),
-                    oid_at(args, 0)?,
+                    object_at(ctx, args, 0)?,
                 );
                 return Ok(optional_text(own.and_then(|own| own.comment.as_deref())));
             }
             other => {
-                let own = ctx.catalog.lesser(oid_at(args, 0)?);
+                let own = ctx.catalog.lesser(object_at(ctx, args, 0)?);
                 let own =
                     own.filter(|it| crate::pg_catalog::lesser::class_of(it.kind()).1 == other);
                 return Ok(optional_text(own.and_then(|it| it.comment.as_deref())));
             }
         };
-        Ok(comment_of(ctx, oid_at(args, 0)?, class))
+        Ok(comment_of(ctx, object_at(ctx, args, 0)?, class))
     });
     to.add("obj_description", &[Oid], Text, |ctx, args| {
-        Ok(comment_of_any(ctx, oid_at(args, 0)?))
+        Ok(comment_of_any(ctx, object_at(ctx, args, 0)?))
     });
     to.add("col_description", &[Oid, Int4], Text, |ctx, args| {
-        let relation = oid_at(args, 0)?;
+        let relation = object_at(ctx, args, 0)?;
         let Ok(position) = usize::try_from(int4_at(args, 1)? - 1) else {
             return Ok(Datum::Null);
         };
@@ -65,7 +65,7 @@ pub(super) fn comments(to: &mut Register<'_>) {
         Ok(optional_text(comment.as_deref()))
     });
     to.add("shobj_description", &[Oid, Name], Text, |ctx, args| {
-        let oid = oid_at(args, 0)?;
+        let oid = object_at(ctx, args, 0)?;
         let class = match text_at(args, 1)? {
             "pg_database" => PG_DATABASE,
             "pg_authid" => PG_AUTHID,
@@ -77,7 +77,7 @@ pub(super) fn comments(to: &mut Register<'_>) {
 
 /// Relations with their columns, schemas and types.
 fn describe_object(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
-    let (class, oid) = (oid_at(args, 0)?, oid_at(args, 1)?);
+    let (class, oid) = (oid_at(args, 0)?, object_at(ctx, args, 1)?);
     let shown = match class {
         PG_NAMESPACE => {
             let schema = ctx.catalog.schema(oid);

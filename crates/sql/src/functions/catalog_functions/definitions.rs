@@ -17,14 +17,14 @@ fn type_name(ctx: &StatementContext, oid: u32, modifier: Option<i32>) -> String 
 
 pub(super) fn definitions(to: &mut Register<'_>) {
     to.add("format_type", &[Oid, Int4], Text, |ctx, args| {
-        let Some(Datum::Oid(oid)) = args.first() else {
+        if args[0].is_null() {
             return Ok(Datum::Null);
-        };
+        }
         let modifier = match args.get(1) {
             Some(Datum::Int4(modifier)) => Some(*modifier),
             _ => None,
         };
-        Ok(text(&type_name(ctx, *oid, modifier)))
+        Ok(text(&type_name(ctx, object_at(ctx, args, 0)?, modifier)))
     });
     to.add(
         "oidvectortypes",
@@ -34,7 +34,7 @@ pub(super) fn definitions(to: &mut Register<'_>) {
             let Some(Datum::Array(types)) = args.first() else {
                 return Err(bad_call("oidvectortypes"));
             };
-            let name = |at| Ok(type_name(ctx, oid_at(&types.elements, at)?, None));
+            let name = |at| Ok(type_name(ctx, object_at(ctx, &types.elements, at)?, None));
             let names: Result<Vec<String>> = (0..types.elements.len()).map(name).collect();
             Ok(text(&names?.join(", ")))
         },
@@ -85,7 +85,7 @@ pub(super) fn definitions(to: &mut Register<'_>) {
         &[Regclass],
         Bool,
         |ctx, args| {
-            let table = ctx.catalog.table(oid_at(args, 0)?);
+            let table = ctx.catalog.table(object_at(ctx, args, 0)?);
             Ok(Datum::Bool(table.is_some()))
         },
     );
@@ -94,7 +94,8 @@ pub(super) fn definitions(to: &mut Register<'_>) {
         &[Regclass, Bool],
         Int4,
         |ctx, args| {
-            let (relation, with_triggers) = (oid_at(args, 0)?, args[1] == Datum::Bool(true));
+            let (relation, with_triggers) =
+                (object_at(ctx, args, 0)?, args[1] == Datum::Bool(true));
             let any = writable_columns(ctx, relation).contains(&true);
             let takes = |event| any || is_replaced(ctx, relation, event, with_triggers);
             let taken = EVENT_BITS.into_iter().filter(|(event, _)| takes(*event));
@@ -106,7 +107,7 @@ pub(super) fn definitions(to: &mut Register<'_>) {
         &[Regclass, Int2, Bool],
         Bool,
         |ctx, args| {
-            let (relation, number) = (oid_at(args, 0)?, int4_at(args, 1)?);
+            let (relation, number) = (object_at(ctx, args, 0)?, int4_at(args, 1)?);
             let replaces = |event| is_replaced(ctx, relation, event, args[2] == Datum::Bool(true));
             let all = replaces(Event::Update) && replaces(Event::Delete);
             let mut columns = (1..).zip(writable_columns(ctx, relation));
@@ -134,7 +135,7 @@ pub(super) fn format_type(oid: u32, modifier: Option<i32>) -> String {
 }
 
 fn expression(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
-    let (given, relation, pretty) = (text_at(args, 0)?, oid_at(args, 1)?, is_pretty(args));
+    let (given, relation, pretty) = (text_at(args, 0)?, object_at(ctx, args, 1)?, is_pretty(args));
     // The bound of a default partition is no expression.
     if given == "DEFAULT" {
         return Ok(text(given));
@@ -152,7 +153,7 @@ fn expression(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
 }
 
 fn constraint_definition(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
-    let oid = oid_at(args, 0)?;
+    let oid = object_at(ctx, args, 0)?;
     let pretty = is_pretty(args);
     let shown = deparse::table_of_constraint(&ctx.catalog, database(ctx), oid)
         .and_then(|table| {
@@ -182,7 +183,7 @@ fn is_pretty(args: &[Datum]) -> bool {
 }
 
 fn index_definition(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
-    let oid = oid_at(args, 0)?;
+    let oid = object_at(ctx, args, 0)?;
     let pretty = is_pretty(args);
     let Some(table) = ctx.catalog.table_of_index(oid) else {
         return Ok(Datum::Null);
@@ -215,7 +216,7 @@ fn index_definition(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
 }
 
 fn view_definition(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
-    let view = ctx.catalog.stored_query(oid_at(args, 0)?);
+    let view = ctx.catalog.stored_query(object_at(ctx, args, 0)?);
     Ok(match view {
         Some(view) => {
             let qualified = Qualifier::new(ctx).and_then(|it| it.view(view));

@@ -14,7 +14,7 @@ pub(super) fn lesser(to: &mut Register<'_>) {
     ] {
         to.add(name, &[Oid], Bool, |ctx, args| {
             let (own, path) = (
-                ctx.catalog.lesser(oid_at(args, 0)?),
+                ctx.catalog.lesser(object_at(ctx, args, 0)?),
                 &ctx.settings.search_path,
             );
             Ok(Datum::Bool(
@@ -24,7 +24,7 @@ pub(super) fn lesser(to: &mut Register<'_>) {
     }
     to.add("pg_get_statisticsobjdef", &[Oid], Text, |ctx, args| {
         Ok(optional_text(
-            statistics_definition(ctx, oid_at(args, 0)?).as_deref(),
+            statistics_definition(ctx, object_at(ctx, args, 0)?).as_deref(),
         ))
     });
     to.add(
@@ -33,7 +33,7 @@ pub(super) fn lesser(to: &mut Register<'_>) {
         Text,
         |ctx, args| {
             Ok(optional_text(
-                statistics_keys(ctx, oid_at(args, 0)?).as_deref(),
+                statistics_keys(ctx, object_at(ctx, args, 0)?).as_deref(),
             ))
         },
     );

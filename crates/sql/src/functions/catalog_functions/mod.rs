@@ -126,6 +126,15 @@ fn oid_at(args: &[Datum], at: usize) -> Result<u32> {
     }
 }
 
+/// The id of an object. For one of another database it is an id that nothing has.
+pub(super) fn object_at(ctx: &StatementContext, args: &[Datum], at: usize) -> Result<u32> {
+    let oid = oid_at(args, at)?;
+    let is_elsewhere = ctx
+        .catalog
+        .is_elsewhere(oid, ctx.settings.authority.database);
+    Ok(if is_elsewhere { u32::MAX } else { oid })
+}
+
 fn text_at(args: &[Datum], at: usize) -> Result<&str> {
     match args.get(at) {
         Some(Datum::Text(value)) => Ok(value),

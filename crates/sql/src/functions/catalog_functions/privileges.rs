@@ -145,7 +145,7 @@ fn is_superuser(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
 
 fn object_id(ctx: &StatementContext, object: &Datum, kind: ObjectKind) -> Result<ObjectId> {
     let Some(name) = object.as_str() else {
-        return oid_at(std::slice::from_ref(object), 0);
+        return super::object_at(ctx, std::slice::from_ref(object), 0);
     };
     let read = |name: &str, to| {
         oid_at(

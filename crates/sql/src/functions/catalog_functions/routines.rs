@@ -1,6 +1,6 @@
 //! Functions about routines, triggers and rules.
 
-use super::{Register, oid_at};
+use super::{Register, object_at};
 use crate::catalog::routines::Routine;
 use crate::context::StatementContext;
 use crate::pg_catalog::function_names::declaration_of;
@@ -27,7 +27,7 @@ pub(super) fn routines(to: &mut Register<'_>) {
         "pg_get_function_result",
         &[Oid],
         Text,
-        |ctx, args| match declaration_of(oid_at(args, 0)?) {
+        |ctx, args| match declaration_of(object_at(ctx, args, 0)?) {
             Some((_, result)) => Ok(Datum::Text(result.into())),
             None => about(ctx, args, |it| text::result(ctx, it)),
         },
@@ -50,7 +50,7 @@ pub(super) fn routines(to: &mut Register<'_>) {
         },
     );
     to.add("pg_function_is_visible", &[Oid], Bool, |ctx, args| {
-        let routine = ctx.catalog.routine(oid_at(args, 0)?);
+        let routine = ctx.catalog.routine(object_at(ctx, args, 0)?);
         Ok(Datum::Bool(routine.is_none_or(|it| {
             ctx.catalog
                 .is_routine_visible(&ctx.settings.search_path, it)
@@ -83,7 +83,7 @@ pub(super) fn routines(to: &mut Register<'_>) {
 }
 
 fn arguments(ctx: &StatementContext, args: &[Datum], with_defaults: bool) -> Result<Datum> {
-    match declaration_of(oid_at(args, 0)?) {
+    match declaration_of(object_at(ctx, args, 0)?) {
         Some((arguments, _)) => Ok(Datum::Text(arguments.into())),
         None => about(ctx, args, |it| {
             Some(text::arguments(ctx, it, with_defaults))
@@ -98,19 +98,22 @@ fn about(
 ) -> Result<Datum> {
     Ok(optional_text(
         ctx.catalog
-            .routine(oid_at(args, 0)?)
+            .routine(object_at(ctx, args, 0)?)
             .and_then(|it| say(it))
             .as_deref(),
     ))
 }
 
 fn rule_definition(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
-    let found = crate::pg_catalog::rules::definition(ctx, oid_at(args, 0)?);
+    let found = crate::pg_catalog::rules::definition(ctx, object_at(ctx, args, 0)?);
     Ok(optional_text(found.as_deref()))
 }
 
 fn trigger_definition(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
-    let (oid, pretty) = (oid_at(args, 0)?, args.get(1) == Some(&Datum::Bool(true)));
+    let (oid, pretty) = (
+        object_at(ctx, args, 0)?,
+        args.get(1) == Some(&Datum::Bool(true)),
+    );
     let found = ctx
         .catalog
         .triggers(database(ctx))

@@ -4,6 +4,8 @@
 //! and copies. What the system itself keeps has no size. `statistics::sizes` finds them out.
 
 use super::*;
+use crate::access::Privileges;
+use crate::access::roles::READ_ALL_STATS;
 use crate::statistics::sizes::{size, view_of};
 use crate::table_codec::{Access, TableCodec};
 use crate::waiting::Call;
@@ -102,6 +104,10 @@ fn database_size(ctx: &StatementContext, database: Option<&Arc<Database>>) -> Re
             "database does not exist",
         ));
     };
+    let rights = ctx.rights();
+    if !rights.inherits(READ_ALL_STATS) {
+        rights.require(database.object(), Privileges::CONNECT)?;
+    }
     let (relation, counted) = (database.oid, Counted::All);
     let tables = ctx.catalog.tables(database.oid);
     let all = tables.flat_map(|table| parts_of_table(table, counted));
@@ -117,7 +123,7 @@ pub(super) fn sizes(to: &mut Register<'_>) {
         &relation,
         Int8,
         volatile,
-        |ctx, args| counted(ctx, oid_at(args, 0)?, Counted::Rows),
+        |ctx, args| counted(ctx, object_at(ctx, args, 0)?, Counted::Rows),
     );
     to.add_with(
         "pg_relation_size",
@@ -125,28 +131,28 @@ pub(super) fn sizes(to: &mut Register<'_>) {
         Int8,
         volatile,
         |ctx, args| match text_at(args, 1)? {
-            "main" => counted(ctx, oid_at(args, 0)?, Counted::Rows),
+            "main" => counted(ctx, object_at(ctx, args, 0)?, Counted::Rows),
             _ => Ok(Datum::Int8(0)),
         },
     );
     to.add_with("pg_table_size", &relation, Int8, volatile, |ctx, args| {
-        counted(ctx, oid_at(args, 0)?, Counted::Rows)
+        counted(ctx, object_at(ctx, args, 0)?, Counted::Rows)
     });
     to.add_with("pg_indexes_size", &relation, Int8, volatile, |ctx, args| {
-        counted(ctx, oid_at(args, 0)?, Counted::Indexes)
+        counted(ctx, object_at(ctx, args, 0)?, Counted::Indexes)
     });
     to.add_with(
         "pg_total_relation_size",
         &relation,
         Int8,
         volatile,
-        |ctx, args| counted(ctx, oid_at(args, 0)?, Counted::All),
+        |ctx, args| counted(ctx, object_at(ctx, args, 0)?, Counted::All),
     );
     to.add_with("pg_database_size", &[Name], Int8, volatile, |ctx, args| {
         database_size(ctx, ctx.catalog.database_by_name(text_at(args, 0)?))
     });
     to.add_with("pg_database_size", &[Oid], Int8, volatile, |ctx, args| {
-        database_size(ctx, ctx.catalog.database(oid_at(args, 0)?))
+        database_size(ctx, ctx.catalog.database(object_at(ctx, args, 0)?))
     });
     for arguments in [[Name], [Oid]] {
         to.add("pg_tablespace_size", &arguments, Int8, |_, _| {

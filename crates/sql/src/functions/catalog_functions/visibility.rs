@@ -5,10 +5,10 @@ use super::*;
 
 pub(super) fn visibility(to: &mut Register<'_>) {
     to.add("pg_table_is_visible", &[Oid], Bool, |ctx, args| {
-        relation_is_visible(ctx, oid_at(args, 0)?)
+        relation_is_visible(ctx, object_at(ctx, args, 0)?)
     });
     to.add("pg_type_is_visible", &[Oid], Bool, |ctx, args| {
-        let oid = oid_at(args, 0)?;
+        let oid = object_at(ctx, args, 0)?;
         Ok(Datum::Bool(
             match ctx.catalog.listed_type(&ctx.settings, oid) {
                 Some((named, _)) => {
@@ -24,7 +24,7 @@ pub(super) fn visibility(to: &mut Register<'_>) {
     });
     to.add("pg_collation_is_visible", &[Oid], Bool, |ctx, args| {
         let (catalog, database) = (&ctx.catalog, crate::pg_catalog::relations::database(ctx));
-        let own = catalog.collation(database, oid_at(args, 0)?);
+        let own = catalog.collation(database, object_at(ctx, args, 0)?);
         Ok(own.map_or(Datum::Null, |own| {
             Datum::Bool(catalog.is_collation_visible(database, &search_path(ctx), own))
         }))
