@@ -57,7 +57,7 @@ pub(crate) enum RowChange<'r> {
 /// Writes the messages of one stream. A transaction begins with its first change, so none is empty.
 pub struct Encoder {
     format: Format,
-    style: Arc<FormatContext>,
+    pub style: Arc<FormatContext>,
     described: BTreeMap<u32, Arc<Relation>>,
     /// The transaction that has begun, and how many changes it has had.
     open: Option<(Timestamp, u64)>,

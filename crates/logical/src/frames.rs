@@ -21,6 +21,15 @@ impl Messages {
         (self.starts.iter().zip(ends)).map(|(start, end)| &self.bytes[*start..end])
     }
 
+    /// Those of the output plugin, each with its position and without its frame.
+    pub fn of_plugin(&self) -> impl Iterator<Item = (Lsn, &[u8])> {
+        self.iter().filter_map(|message| {
+            let (position, rest) = message.strip_prefix(b"w")?.split_first_chunk()?;
+            // The end of the log, and the time.
+            Some((Lsn(u64::from_be_bytes(*position)), rest.get(16..)?))
+        })
+    }
+
     pub fn bytes(&self) -> usize {
         self.bytes.len()
     }

@@ -111,7 +111,7 @@ pub struct KeyColumn {
 }
 
 impl KeyColumn {
-    fn encode(&self, out: &mut Vec<u8>, datum: &Datum) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>, datum: &Datum) {
         if let (SqlType::Char(_), Datum::Text(text)) = (&self.sql_type, datum) {
             let bare = text.trim_end_matches(' ');
             if bare.len() != text.len() {

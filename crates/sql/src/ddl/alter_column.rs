@@ -207,7 +207,7 @@ async fn set_data_type(
         d.put_table(changed)?;
         return Ok(());
     }
-    let is_empty = rows::is_empty(d, table).await?;
+    let is_empty = rows::has_stayed_empty(d, table).await?;
     let source = match using {
         Some(expression) => {
             if has_subquery(expression) {

@@ -106,7 +106,7 @@ pub(super) async fn drop_constraint(
         drop_orphaned_foreign_keys(d, &mut changed, &what, cascade).await?;
         drop_views_of_key(d, &changed, &what, cascade).await?;
         d.free_name(NameKind::Relation, table.schema, name).await?;
-        let rekey = !rows::is_empty(d, table).await?;
+        let rekey = !rows::has_stayed_empty(d, table).await?;
         if rekey {
             changed.data_id = d.data_id_for(&changed).await?;
             for column in &mut changed.columns {

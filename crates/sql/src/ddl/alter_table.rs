@@ -405,8 +405,11 @@ pub(super) async fn settle(
     mut changed: Table,
     added: Vec<Added>,
 ) -> Result<()> {
-    let empty = rows::is_empty(d, old).await?;
     let rekey = added.contains(&Added::PrimaryKey);
+    let empty = match rekey {
+        true => rows::has_stayed_empty(d, old).await?,
+        false => rows::is_empty(d, old).await?,
+    };
     // A job that failed would leave its columns NOT NULL.
     let deferrable_key = changed
         .deferrable_key()

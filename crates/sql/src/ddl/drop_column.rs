@@ -122,7 +122,7 @@ pub(super) async fn drop_column(
     column.generated = None;
     column.missing = None;
     column.comment = None;
-    let rekey = primary.is_some() && !rows::is_empty(d, &table).await?;
+    let rekey = primary.is_some() && !rows::has_stayed_empty(d, &table).await?;
     if rekey {
         changed.data_id = d.data_id_for(&changed).await?;
         for column in &mut changed.columns {

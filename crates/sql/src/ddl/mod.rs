@@ -105,6 +105,7 @@ pub use context::DdlContext;
 pub(crate) use index::columns_needed;
 pub use index::{complete_indexes, rebuilt_as};
 pub use names::quote_ident;
+pub(crate) use rows::{IndexExpressions, is_empty_in};
 pub(crate) use sequence::regclass_constant;
 pub use truncate::truncated_tables;
 pub(crate) use validation::as_key_type;

@@ -105,6 +105,22 @@ pub(super) fn owned_by(catalog: &Catalog, role: ObjectId) -> impl Iterator<Item 
         .map(|it| format!("owner of publication {}", it.name))
 }
 
+/// 55000 if a publication names the table: streams leave unlogged tables out.
+pub(super) fn refuse_unlogged(catalog: &Catalog, table: &Table) -> Result<()> {
+    let mut all = catalog.publications(table.database).iter();
+    if !all.any(|it| it.names(table.oid)) {
+        return Ok(());
+    }
+    let message = format!(
+        "cannot change table \"{}\" to unlogged because it is part of a publication",
+        table.name
+    );
+    Err(
+        Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .detail("Unlogged relations cannot be replicated."),
+    )
+}
+
 /// ALTER TABLE … REPLICA IDENTITY.
 pub(super) fn set_identity(
     d: &mut DdlContext<'_>,

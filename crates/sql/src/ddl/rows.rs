@@ -2,10 +2,11 @@
 //! constraint (`validation`), to rewrite (`rewrite`).
 
 use super::DdlContext;
-use super::analysis::{Analysed, RowExpression};
+use super::analysis::{Analysed, Analyser, RowExpression};
 use super::constraints::parse_expression;
 use super::new_rows::NewRows;
 use crate::access::Actor;
+use crate::catalog::Catalog;
 use crate::catalog::descriptor::*;
 use crate::catalog::store::span_of;
 use crate::context::{ReadView, StatementContext};
@@ -70,9 +71,19 @@ impl Rows {
 
 /// Whether a locked table has any row.
 pub(super) async fn is_empty(d: &DdlContext<'_>, table: &Arc<Table>) -> Result<bool> {
-    let spans = TableCodec::new(Arc::clone(table))?.spans(Access::Primary);
-    let view = d.newest_view().await?;
-    for span in spans {
+    is_empty_in(&d.newest_view().await?, table).await
+}
+
+/// Whether it had none before this transaction either. Only then can it get other types or keys where it is: change streams
+/// read deleted rows by the definition that their place has at the commit.
+pub(super) async fn has_stayed_empty(d: &DdlContext<'_>, table: &Arc<Table>) -> Result<bool> {
+    let mut view = d.newest_view().await?;
+    Ok(is_empty_in(&view, table).await?
+        && (view.overlay.take().is_none() || is_empty_in(&view, table).await?))
+}
+
+pub(crate) async fn is_empty_in(view: &ReadView, table: &Arc<Table>) -> Result<bool> {
+    for span in TableCodec::new(Arc::clone(table))?.spans(Access::Primary) {
         let page = view.scan(span, false, 1, PAGE_BYTES).await?;
         if !page.rows.is_empty() {
             return Ok(false);
@@ -110,7 +121,7 @@ pub(super) async fn is_large(d: &DdlContext<'_>, table: &Arc<Table>) -> Result<b
 }
 
 /// The expressions of one index, ready to be evaluated.
-pub(super) struct IndexExpressions {
+pub(crate) struct IndexExpressions {
     /// For each of the index's columns; none for plain columns.
     keys: Vec<Option<Box<dyn RowExpression>>>,
     predicate: Option<Box<dyn RowExpression>>,
@@ -118,9 +129,17 @@ pub(super) struct IndexExpressions {
 
 impl IndexExpressions {
     pub fn new(d: &DdlContext<'_>, table: &Arc<Table>, index: &Index) -> Result<Self> {
+        Self::compile(d.analyser, d.catalog, table, index)
+    }
+
+    pub fn compile(
+        analyser: &dyn Analyser,
+        catalog: &Arc<Catalog>,
+        table: &Arc<Table>,
+        index: &Index,
+    ) -> Result<Self> {
         let analyse = |text: &str, target: Option<&SqlType>| -> Result<Analysed> {
-            d.analyser
-                .expression(d.catalog, Some(table), &parse_expression(text)?, target)
+            analyser.expression(catalog, Some(table), &parse_expression(text)?, target)
         };
         let mut keys = Vec::with_capacity(index.columns.len());
         for column in &index.columns {
@@ -150,6 +169,12 @@ impl IndexExpressions {
         plain.unwrap_or_else(|| all().collect())
     }
 
+    /// Whether they call routines.
+    pub fn waits(&self) -> bool {
+        let mut all = self.keys.iter().flatten().chain(&self.predicate);
+        all.any(|it| it.waits())
+    }
+
     /// The same as [`IndexExpressions::values`], with the calls of routines that they need.
     pub async fn settled_values(
         &self,
@@ -157,13 +182,7 @@ impl IndexExpressions {
         row: &[Datum],
         ctx: &StatementContext,
     ) -> Result<Option<Row>> {
-        match self
-            .keys
-            .iter()
-            .flatten()
-            .chain(&self.predicate)
-            .any(|it| it.waits())
-        {
+        match self.waits() {
             true => settled(ctx, |ctx| self.values(index, row, ctx)).await,
             false => self.values(index, row, ctx),
         }

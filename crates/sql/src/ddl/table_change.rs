@@ -61,7 +61,12 @@ pub(super) async fn apply(
                 ),
             ));
         }
-        TableChange::Logged(logged) => changed.unlogged = !logged,
+        TableChange::Logged(logged) => {
+            if !logged {
+                super::publication::refuse_unlogged(d.catalog, table)?;
+            }
+            changed.unlogged = !logged;
+        }
         TableChange::ClusterOn(None) => changed.clustered_on = None,
         TableChange::ClusterOn(Some(name)) => {
             let name = ident(name);

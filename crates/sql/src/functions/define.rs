@@ -73,6 +73,7 @@ impl<'a> Definitions<'a> {
     pub fn returning(&mut self, signature: &'static str, returns: SqlType, evaluate: Evaluate) {
         self.registry.add(ScalarFunction {
             returns: ReturnType::Exact(returns),
+            volatility: self.volatility,
             evaluate,
             ..constant(signature)
         });

@@ -1,16 +1,19 @@
 //! Functions of change streams: positions, slots, publications (PostgreSQL's manual, sections 9.27.3 and 9.27.6).
 
-use super::define::{Definitions, boolean, int8, invalid, oid, text};
-use super::{Registry, Volatility};
+use super::define::{Definitions, boolean, constant, int8, invalid, oid, text};
+use super::{Evaluate, Registry, ReturnType, ScalarFunction, Volatility};
 use crate::context::StatementContext;
 use crate::pg_catalog::relations::database;
 use crate::pg_catalog::value::{self, array};
+use crate::streams::peek::{self, Peek};
 use crate::streams::slots::Slots;
 use crate::streams::{changes, views};
 use logical::{CreateSlot, SnapshotUse, position};
 use types::packed::Value;
 use types::packed::lsn::{Lsn, PG_LSN};
-use types::{CompositeType, Datum, Error, MaybeReady, Numeric, Result, SqlState, SqlType};
+use types::{
+    CompositeType, Datum, Error, MaybeReady, Numeric, Result, SqlState, SqlType, Timestamp,
+};
 
 /// The functions that tell of all commits up to the statement's snapshot, which therefore is taken of all shards.
 pub(crate) const OF_ALL_SHARDS: [&str; 5] = [
@@ -22,6 +25,7 @@ pub(crate) const OF_ALL_SHARDS: [&str; 5] = [
 ];
 
 pub(super) fn register(registry: &mut Registry) {
+    register_peeks(registry);
     of_catalog(&mut Definitions::new(registry, Volatility::Stable));
     let d = &mut Definitions::new(registry, Volatility::Volatile);
     let changes = SqlType::array_of(SqlType::Composite(changes::COLUMNS.clone()));
@@ -71,6 +75,29 @@ pub(super) fn register_differences(registry: &mut Registry) {
             Ok(Datum::Numeric(Numeric::parse_sql(&difference.to_string())?))
         });
     }
+}
+
+fn register_peeks(registry: &mut Registry) {
+    let mut add = |signature, is_binary, evaluate: Evaluate| {
+        let rows = SqlType::Composite(peek::columns(is_binary));
+        registry.add(ScalarFunction {
+            returns: ReturnType::Exact(SqlType::array_of(rows)),
+            volatility: Volatility::Volatile,
+            strict: false,
+            evaluate,
+            ..constant(signature)
+        });
+    };
+    add(
+        "set pg_logical_slot_peek_changes(name, pg_lsn, int4, variadic text) text",
+        false,
+        |ctx, args| peek_changes(ctx, args, false),
+    );
+    add(
+        "set pg_logical_slot_peek_binary_changes(name, pg_lsn, int4, variadic text) text",
+        true,
+        |ctx, args| peek_changes(ctx, args, true),
+    );
 }
 
 fn of_catalog(d: &mut Definitions<'_>) {
@@ -128,6 +155,48 @@ fn read_changes(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
     own.calls = None;
     let read = changes::read(own, oid(args, 0)?, lsn(args, 1)?, limit);
     wait(ctx, "phantom.changes", read)
+}
+
+fn peek_changes(ctx: &StatementContext, args: &[Datum], is_binary: bool) -> Result<Datum> {
+    const FIRST_OPTION: usize = 3;
+    let slots = slots(ctx)?;
+    if args[0].is_null() {
+        return Err(Error::new(
+            SqlState::NULL_VALUE_NOT_ALLOWED,
+            "slot name must not be null",
+        ));
+    }
+    let options = &args[FIRST_OPTION..];
+    if options.iter().any(Datum::is_null) {
+        return Err(Error::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "array must not contain nulls",
+        ));
+    }
+    if !options.len().is_multiple_of(2) {
+        return Err(Error::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "array must have even number of elements",
+        ));
+    }
+    let options = options
+        .chunks(2)
+        .map(|pair| Ok((text(pair, 0)?.to_string(), Some(text(pair, 1)?.to_string()))));
+    // For both limits, zero means none.
+    let upto = (!args[1].is_null()).then(|| lsn(args, 1)).transpose()?;
+    let limit = args[2].as_i64().filter(|it| *it != 0);
+    let peek = Peek {
+        slot: text(args, 0)?.to_string(),
+        upto: upto
+            .filter(|it| it.0 != 0)
+            .map_or(Timestamp::MAX, position::passed),
+        limit: limit.map_or(usize::MAX, |it| usize::try_from(it).unwrap_or(0)),
+        options: options.collect::<Result<_>>()?,
+        is_binary,
+    };
+    let mut own = ctx.clone();
+    own.calls = None;
+    wait(ctx, "pg_logical_slot_peek_changes", peek.read(own, slots))
 }
 
 fn create_slot(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {

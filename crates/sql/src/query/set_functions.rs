@@ -47,6 +47,8 @@ pub(crate) fn is_set_returning(name: &str) -> bool {
                 | "pg_listening_channels"
                 | "pg_get_publication_tables"
                 | "phantom.changes"
+                | "pg_logical_slot_peek_changes"
+                | "pg_logical_slot_peek_binary_changes"
                 | "pg_show_all_settings"
                 | "pg_available_extensions"
                 | "pg_control_checkpoint"

@@ -20,22 +20,18 @@ use sqlparser::ast;
 use std::sync::Arc;
 use types::{Datum, Error, Result, SqlState, SqlType};
 
-pub(super) struct SessionAnalyser {
-    instance: Arc<Instance>,
-    database: ObjectId,
-    settings: Arc<ExprSettings>,
+pub(crate) struct SessionAnalyser {
+    pub instance: Arc<Instance>,
+    pub database: ObjectId,
+    pub settings: Arc<ExprSettings>,
 }
 
 impl Session {
     pub(super) fn analyser(&self) -> SessionAnalyser {
-        self.analyser_with(Arc::clone(&self.expr_settings))
-    }
-
-    pub(super) fn analyser_with(&self, settings: Arc<ExprSettings>) -> SessionAnalyser {
         SessionAnalyser {
             instance: Arc::clone(&self.instance),
             database: self.database_oid,
-            settings,
+            settings: Arc::clone(&self.expr_settings),
         }
     }
 }

@@ -4,17 +4,16 @@ use super::Session;
 use super::exported::snapshot_name;
 use super::transaction::BlockState;
 use super::utility::{rows, text_columns};
-use crate::cancel::CancelToken;
 use crate::pg_catalog::value::{optional_text, text};
 use crate::response::{Response, RowsTag, TransactionStatus};
 use crate::streams::slots::Slots;
-use crate::streams::{ChangeStream, Evaluator, present};
+use crate::streams::{ChangeStream, present};
 use futures::future::{Either, select};
 use logical::{Command, CreateSlot, SnapshotUse, StartReplication, position};
 use std::pin::pin;
 use std::sync::Arc;
 use txn::{Isolation, ReadScope};
-use types::{Datum, Error, Result, SqlState, SqlType, Timestamp};
+use types::{Datum, Error, Result, SqlState, SqlType};
 
 /// What comes of a command.
 pub enum Replicated {
@@ -141,17 +140,9 @@ impl Session {
             )
             .hint("SET client_encoding = 'UTF8'."));
         }
-        let settings = Arc::new(self.expr_settings.without_search_path());
-        let evaluator = Evaluator {
-            analyser: Box::new(self.analyser_with(Arc::clone(&settings))),
-            context: (self.instance).context_without_session(
-                settings,
-                Timestamp::ZERO,
-                CancelToken::default(),
-            ),
-        };
+        let settings = Arc::clone(&self.expr_settings);
         let style = Arc::clone(self.format_context());
-        let stream = ChangeStream::open(slots, start, style, evaluator).await?;
+        let stream = ChangeStream::open(slots, start, style, settings).await?;
         Ok(Replicated::Stream(Box::new(stream)))
     }
 }

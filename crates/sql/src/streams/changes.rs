@@ -17,9 +17,9 @@ use types::{
 };
 
 /// Memory of one answer, in bytes: it is made whole before its first row is given.
-const MAX_BYTES: usize = 128 << 20;
+pub(super) const MAX_BYTES: usize = 128 << 20;
 /// What a row takes beside its documents, in bytes.
-const ROW_BYTES: usize = 384;
+pub(super) const ROW_BYTES: usize = 384;
 
 /// The function's columns.
 pub(crate) static COLUMNS: LazyLock<CompositeType> = LazyLock::new(|| {

@@ -5,9 +5,10 @@
 //! | the table | its old rows are read up to | its new rows from | |
 //! | --- | --- | --- | --- |
 //! | is followed from now on | | D | |
-//! | is dropped, or not followed any more | D | | |
+//! | is dropped, or not followed any more | D | | but for those that D wrote with other columns |
 //! | has the same data id | before D | D | |
-//! | was rewritten, and not changed after that | D | after D | |
+//! | was empty before D, or when it was rewritten | before D | D | its old rows are told as deleted at D |
+//! | was rewritten, and not changed after that or after it got other columns | D | after D | |
 //! | was rewritten and changed, and a subscriber could not be told to truncate it | before D | D | its old rows are told as deleted at D |
 //! | has another data id in any other way | before D | D | it is told as emptied at D |
 
@@ -16,11 +17,15 @@ use super::source::{Selection, Source, Sources};
 use super::view;
 use super::window::{Event, Outline, Stretch, Window};
 use crate::catalog::descriptor::{ObjectId, Table};
+use crate::catalog::publications::RowsDigest;
 use crate::catalog::{Catalog, store};
+use crate::ddl::is_empty_in;
 use crate::instance::Instance;
+use crate::table_codec::Access;
 use logical::position;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use txn::history::HistoryRequest;
 use txn::kv::Span;
 use types::{Error, Result, SqlState, Timestamp};
 
@@ -35,7 +40,7 @@ pub struct Feed {
     /// Commits up to here are told, or in the window.
     read: Timestamp,
     /// As of `read`.
-    catalog: Catalog,
+    catalog: Arc<Catalog>,
     sources: Sources,
     window: Option<Window>,
 }
@@ -46,6 +51,16 @@ struct Draft {
     /// Where the open stretch of each table begins, unless that is with the window.
     begun: BTreeMap<ObjectId, Timestamp>,
     after: Timestamp,
+}
+
+/// What a table's new place has of the rows in its old one.
+enum Kept {
+    All,
+    /// There were none before the commit.
+    HadNone,
+    /// The commit has deleted them all.
+    Deleted,
+    Unknown,
 }
 
 impl Draft {
@@ -73,7 +88,7 @@ impl Feed {
         after: Timestamp,
     ) -> Result<Feed> {
         super::slots::require_history(instance.coordinator.shards(), after).await?;
-        let catalog = store::load(&view(&instance, after)).await?;
+        let catalog = Arc::new(store::load(&view(&instance, after)).await?);
         Ok(Feed {
             sources: selection.sources(&catalog, database, &Sources::new())?,
             instance,
@@ -147,7 +162,7 @@ impl Feed {
     async fn follow(&mut self, defined: Defined, draft: &mut Draft) -> Result<()> {
         let at = defined.at;
         for change in defined.changes {
-            change.apply(&mut self.catalog);
+            change.apply(Arc::make_mut(&mut self.catalog));
         }
         let next = (self.selection).sources(&self.catalog, self.database, &self.sources)?;
         let before = std::mem::replace(&mut self.sources, next);
@@ -157,6 +172,7 @@ impl Feed {
                 return Err(partitions_changed(old.table(), at));
             }
             draft.end(old, at);
+            draft.outline.ends.insert((old.table().oid, at));
         }
         let mut emptied = Vec::new();
         for (oid, new) in &self.sources {
@@ -166,10 +182,12 @@ impl Feed {
                 Some(old) => {
                     let mut is_deleted = false;
                     if old.table().data_id != new.table().data_id {
-                        match self.has_same_rows(old.table(), new, at).await? {
-                            true => border = at,
-                            false if self.is_told_row_by_row(new) => is_deleted = true,
-                            false => emptied.push(Arc::clone(new)),
+                        match self.kept_rows(old, new, at).await? {
+                            Kept::All => border = at,
+                            Kept::HadNone => {}
+                            Kept::Deleted => is_deleted = true,
+                            Kept::Unknown if self.is_told_row_by_row(new) => is_deleted = true,
+                            Kept::Unknown => emptied.push(Arc::clone(new)),
                         }
                     }
                     draft.end(old, border);
@@ -184,25 +202,66 @@ impl Feed {
             }
             draft.begun.insert(*oid, border);
         }
-        let told = self.told_as_emptied(&emptied, at)?;
+        let told = self.told_as_emptied(&before, &emptied, at)?;
         if !told.is_empty() {
             draft.outline.truncates.insert(at, told);
         }
         Ok(())
     }
 
-    /// Whether a table's new place has at `at` what its old one has.
-    async fn has_same_rows(&self, old: &Table, new: &Source, at: Timestamp) -> Result<bool> {
-        let data_id = new.table().data_id;
+    /// Of a table that the commit at `at` has given another place.
+    async fn kept_rows(&self, old: &Source, new: &Source, at: Timestamp) -> Result<Kept> {
+        let (table, data_id) = (old.table(), new.table().data_id);
         // A job has copied the rows while writers changed both places, and its last step writes none.
-        if (old.successor.as_ref()).is_some_and(|next| next.data_id == data_id) {
-            return Ok(true);
+        if (table.successor.as_ref()).is_some_and(|next| next.data_id == data_id) {
+            return Ok(Kept::All);
         }
-        match new.table().streamed.rewritten {
-            Some(it) if (it.from, it.into) == (old.data_id, data_id) => {
-                Ok(super::digest(&view(&self.instance, at), &new.codec).await? == it.digest)
+        let rewritten = new.table().streamed.rewritten;
+        let Some(rewritten) = rewritten.filter(|it| (it.from, it.into) == (table.data_id, data_id))
+        else {
+            return Ok(Kept::Unknown);
+        };
+        if is_empty_in(&view(&self.instance, at.prev()), table).await? {
+            return Ok(Kept::HadNone);
+        }
+        // Without a slot they may not be there to be read.
+        if rewritten.digest == RowsDigest::default()
+            && !matches!(self.selection, Selection::Table(_))
+        {
+            return Ok(Kept::Deleted);
+        }
+        let is_same = super::digest(&view(&self.instance, at), &new.codec).await?
+            == rewritten.digest
+            && !self.wrote_other_columns(old, new.table(), at).await?;
+        Ok(if is_same { Kept::All } else { Kept::Unknown })
+    }
+
+    /// Whether the commit at `at` may have written wanted rows into a table's old place after it added or dropped a column. No
+    /// catalog has the definition of those.
+    async fn wrote_other_columns(&self, old: &Source, new: &Table, at: Timestamp) -> Result<bool> {
+        let has_dropped = old
+            .table()
+            .live_columns()
+            .any(|(position, _)| new.columns[position].dropped);
+        if !has_dropped && old.table().columns.len() == new.columns.len() {
+            return Ok(false);
+        }
+        let spans = old.codec.spans(Access::Primary).to_vec();
+        let mut request = HistoryRequest::new(spans, at.prev(), at);
+        loop {
+            let page = self.instance.coordinator.shards().history(&request).await?;
+            let mut written = page
+                .changes
+                .iter()
+                .filter(|it| it.after.is_some() && old.wants(it));
+            if written.any(|it| has_dropped || !old.can_read(it)) {
+                return Ok(true);
             }
-            _ => Ok(false),
+            match page.resume {
+                Some(resume) => request.resume(resume),
+                None => return Ok(false),
+            }
+            self.instance.env.spawn.make_way().await;
         }
     }
 
@@ -224,19 +283,32 @@ impl Feed {
     }
 
     /// One source for each relation that is empty. As in PostgreSQL, a partitioned table is not told of single partitions.
-    fn told_as_emptied(&self, emptied: &[Arc<Source>], at: Timestamp) -> Result<Vec<Arc<Source>>> {
+    fn told_as_emptied(
+        &self,
+        before: &Sources,
+        emptied: &[Arc<Source>],
+        at: Timestamp,
+    ) -> Result<Vec<Arc<Source>>> {
         let mut told: Vec<Arc<Source>> = Vec::new();
         for source in emptied {
             let is_alike = |other: &&Arc<Source>| other.relation.oid == source.relation.oid;
             let table = source.table();
+            let is_rewritten =
+                (table.streamed.rewritten).is_some_and(|it| it.into == table.data_id);
+            // TRUNCATE gives a partitioned table another data id, too, though it has no rows.
+            let is_named = before[&table.oid].shown().data_id != source.shown().data_id;
+            let staying = self
+                .sources
+                .values()
+                .filter(|it| before.contains_key(&it.table().oid));
             let is_whole = source.relation.oid == table.oid
-                || emptied.iter().filter(is_alike).count()
-                    == self.sources.values().filter(is_alike).count();
+                || (is_named || is_rewritten)
+                    && emptied.iter().filter(is_alike).count() == staying.filter(is_alike).count();
             if source.actions.truncate && is_whole {
                 if !told.iter().any(|other| is_alike(&other)) {
                     told.push(Arc::clone(source));
                 }
-            } else if (table.streamed.rewritten).is_some_and(|it| it.into == table.data_id) {
+            } else if is_rewritten {
                 return Err(Error::new(
                     SqlState::FEATURE_NOT_SUPPORTED,
                     format!(

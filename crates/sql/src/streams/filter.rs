@@ -3,21 +3,42 @@
 //! A row is sent if any publication of its kind of change wants it. An update that takes a row into the filter is an insertion for
 //! the subscriber, and one that takes it out a deletion.
 
+use crate::cancel::CancelToken;
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::Table;
 use crate::catalog::publications::{Actions, RowFilter};
-use crate::context::StatementContext;
+use crate::context::{ExprSettings, StatementContext};
 use crate::ddl::analysis::{Analyser, RowExpression};
+use crate::instance::Instance;
+use crate::session::analyser::SessionAnalyser;
 use crate::table_codec::TableCodec;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use txn::history::KeyChange;
-use types::{Datum, Result, SqlType};
+use types::{Datum, Result, SqlType, Timestamp};
 
-/// What filters are compiled and evaluated with. They are immutable, so it has no session.
+/// What filters and the expressions of indexes are compiled and evaluated with. They are immutable, so it has no session.
 pub(crate) struct Evaluator {
     pub analyser: Box<dyn Analyser>,
     pub context: StatementContext,
+}
+
+impl Evaluator {
+    pub fn new(instance: &Arc<Instance>, settings: &ExprSettings) -> Evaluator {
+        let settings = Arc::new(settings.without_search_path());
+        Evaluator {
+            analyser: Box::new(SessionAnalyser {
+                instance: Arc::clone(instance),
+                database: settings.authority.database,
+                settings: Arc::clone(&settings),
+            }),
+            context: instance.context_without_session(
+                settings,
+                Timestamp::ZERO,
+                CancelToken::default(),
+            ),
+        }
+    }
 }
 
 /// What each publication of a table says.
@@ -38,20 +59,19 @@ impl Filters {
     /// `None`: no publication has one.
     pub fn new(
         evaluator: &Arc<Evaluator>,
-        catalog: &Catalog,
+        catalog: &Arc<Catalog>,
         (leaf, shown): (&Table, &Arc<Table>),
         wishes: &Wishes,
     ) -> Result<Option<Filters>> {
         if wishes.iter().all(|(_, filter)| filter.is_none()) {
             return Ok(None);
         }
-        let catalog = Arc::new(catalog.clone());
         let (mut conditions, mut read) = (Vec::new(), BTreeSet::new());
         for (actions, filter) in wishes {
             let compiled = filter.as_ref().map(|filter| {
                 read.extend(filter.named.iter().map(|(at, _)| *at));
                 let (condition, truth) = (filter.condition_on(shown)?, Some(&SqlType::Bool));
-                (evaluator.analyser).expression(&catalog, Some(shown), &condition, truth)
+                (evaluator.analyser).expression(catalog, Some(shown), &condition, truth)
             });
             conditions.push((*actions, compiled.transpose()?.map(|it| it.expression)));
         }

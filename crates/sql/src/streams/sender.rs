@@ -4,7 +4,9 @@
 //! reply: `pg_recvlogical` goes on from the position that it last reported, so it writes nothing twice after it has lost its node.
 
 use super::slots::{Slots, require_history};
-use super::{Evaluator, Event, Feed, Published, Selection, present};
+use super::{Evaluator, Event, Feed, Selection, present};
+use crate::context::ExprSettings;
+use crate::query::object_names::CatalogNames;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use logical::{Encoder, Feedback, Format, Messages, Plugin, StartReplication, position};
@@ -47,6 +49,7 @@ struct Producer {
     pause: Duration,
     events: VecDeque<Event>,
     encoder: Encoder,
+    settings: Arc<ExprSettings>,
     /// The newest commit that has had a message.
     newest: Timestamp,
     /// The commits up to here are encoded whole.
@@ -62,13 +65,13 @@ impl ChangeStream {
         slots: Slots,
         start: &StartReplication,
         style: Arc<FormatContext>,
-        evaluator: Evaluator,
+        settings: Arc<ExprSettings>,
     ) -> Result<ChangeStream> {
         let slot = slots.take(&start.slot).await?;
         let saved = Timestamp(slot.confirmed);
         let opened = async {
             let format = Plugin::named(&slot.plugin)?.format(&start.options)?;
-            Producer::open(slots.clone(), start, saved, format, style, evaluator).await
+            Producer::open(slots.clone(), start, saved, format, style, settings).await
         };
         let producer = match opened.await {
             Ok(producer) => producer,
@@ -143,7 +146,7 @@ impl Producer {
         saved: Timestamp,
         format: Format,
         style: Arc<FormatContext>,
-        evaluator: Evaluator,
+        settings: Arc<ExprSettings>,
     ) -> Result<Producer> {
         let instance = Arc::clone(&slots.instance);
         // Also where the client names a later position: a slot that is lost has not kept the rows of truncated tables.
@@ -161,16 +164,8 @@ impl Producer {
             instance.env.clock.sleep(IDLE_PAUSE).await;
             now = present(&instance, ReadScope::All).await?;
         }
-        let (selection, publications) = match &format {
-            Format::Pgoutput { publications, .. } => (
-                Selection::Publications(Published {
-                    names: publications.clone(),
-                    evaluator: Arc::new(evaluator),
-                }),
-                publications.clone(),
-            ),
-            Format::TestDecoding { .. } => (Selection::Database, Vec::new()),
-        };
+        let evaluator = Evaluator::new(&instance, &settings);
+        let (selection, publications) = Selection::of(&format, evaluator);
         let now_nanos = instance.env.clock.monotonic_nanos();
         let producer = Producer {
             feed: Feed::open(instance, slots.database, selection, after).await?,
@@ -181,6 +176,7 @@ impl Producer {
             pause: BUSY_PAUSE,
             events: VecDeque::new(),
             encoder: Encoder::new(format, style),
+            settings,
             newest: Timestamp::ZERO,
             passed: after,
             confirmed: Arc::new(AtomicU64::new(saved.0)),
@@ -199,6 +195,11 @@ impl Producer {
                 None => self.look_again().await?,
             }
         }
+        // Values of `regclass` and its like may name objects that are newer than the stream.
+        Arc::make_mut(&mut self.encoder.style).object_names = Some(Arc::new(CatalogNames {
+            catalog: self.slots.instance.catalog.current(),
+            settings: Arc::clone(&self.settings),
+        }));
         loop {
             self.encoder.now_micros = self.slots.instance.env.clock.wall_micros();
             if self.encode()? {
@@ -232,23 +233,7 @@ impl Producer {
                 return Ok(true);
             }
             (self.newest, self.pause) = (at, BUSY_PAUSE);
-            match event {
-                Event::Row {
-                    source,
-                    before,
-                    after,
-                    ..
-                } => {
-                    let row = |stored: Option<&[u8]>| stored.map(|it| source.row(it)).transpose();
-                    let (old, new) = (row(before.as_deref())?, row(after.as_deref())?);
-                    (self.encoder).row(at, &source.relation, old.as_deref(), new.as_deref());
-                }
-                Event::Truncate { sources, .. } => {
-                    let relations = sources.iter().map(|it| Arc::clone(&it.relation));
-                    self.encoder.truncate(at, &relations.collect::<Vec<_>>());
-                }
-                Event::Passed(_) => {}
-            }
+            event.encode(&mut self.encoder)?;
         }
         Ok(false)
     }

@@ -1,16 +1,17 @@
 //! Which tables a stream follows, and how it reads their rows.
 
 use super::filter::{Evaluator, Filters, Wishes};
-use super::swaps::UniqueColumns;
+use super::swaps::Constraint;
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{Column, FIRST_USER_OBJECT_ID, ObjectId, Table};
 use crate::catalog::publications::{Actions, Member, Publication};
 use crate::ddl::quote_ident;
 use crate::pg_catalog::relations::schema_name;
 use crate::table_codec::TableCodec;
-use logical::{Relation, UserType};
+use logical::{Format, Relation, UserType};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use txn::history::KeyChange;
 use types::{Error, Result, Row, SqlState};
 
 /// What a stream is about.
@@ -47,7 +48,7 @@ pub struct Source {
     pub relation: Arc<Relation>,
     pub actions: Actions,
     /// Empty unless its updates may be told as deletions and insertions: see [`super::swaps`].
-    pub(super) uniques: Vec<UniqueColumns>,
+    pub(super) constraints: Vec<Constraint>,
     pub(super) filters: Option<Filters>,
     wanted: Wanted,
     /// Where its rows have the relation's columns.
@@ -62,6 +63,28 @@ impl Source {
         self.codec.table()
     }
 
+    /// The table as which it is shown.
+    pub(super) fn shown(&self) -> &Table {
+        &self.wanted.shown
+    }
+
+    /// Whether this kind of change is published.
+    pub(super) fn wants(&self, change: &KeyChange) -> bool {
+        match (&change.before, &change.after) {
+            (_, None) => self.actions.delete,
+            (Some(_), _) => self.actions.update,
+            (None, _) => self.actions.insert,
+        }
+    }
+
+    /// `false`: the new row was written under a later definition.
+    pub(super) fn can_read(&self, change: &KeyChange) -> bool {
+        change
+            .after
+            .as_ref()
+            .is_none_or(|row| self.codec.decode_whole_row(row).is_ok())
+    }
+
     /// The values of the relation's columns in a stored row.
     pub fn row(&self, stored: &[u8]) -> Result<Row> {
         self.codec.decode_row(stored, &self.positions)
@@ -69,10 +92,24 @@ impl Source {
 }
 
 impl Selection {
+    /// What a plugin sends, and the names of the publications that it needs.
+    pub(super) fn of(format: &Format, evaluator: Evaluator) -> (Selection, Vec<String>) {
+        match format {
+            Format::Pgoutput { publications, .. } => {
+                let published = Published {
+                    names: publications.clone(),
+                    evaluator: Arc::new(evaluator),
+                };
+                (Selection::Publications(published), publications.clone())
+            }
+            Format::TestDecoding { .. } => (Selection::Database, Vec::new()),
+        }
+    }
+
     /// What it stands for in a catalog. Sources of `before` that are still right are kept.
     pub(super) fn sources(
         &self,
-        catalog: &Catalog,
+        catalog: &Arc<Catalog>,
         database: ObjectId,
         before: &Sources,
     ) -> Result<Sources> {
@@ -96,18 +133,18 @@ impl Selection {
                 sources.insert(leaf.oid, Arc::clone(kept));
                 continue;
             }
-            let (mut uniques, mut filters) = (Vec::new(), None);
+            let (mut constraints, mut filters) = (Vec::new(), None);
             if let Selection::Publications(published) = self {
                 filters = Filters::new(&published.evaluator, catalog, (leaf, shown), wishes)?;
                 if actions.delete && actions.insert {
-                    uniques = UniqueColumns::of(leaf)?;
+                    constraints = Constraint::of(&published.evaluator, catalog, leaf)?;
                 }
             }
             let source = Source {
                 relation: Arc::new(relation(catalog, shown, columns)),
                 positions: leaf.positions_of(shown, columns),
                 codec: TableCodec::new(Arc::clone(leaf))?,
-                uniques,
+                constraints,
                 filters,
                 actions: *actions,
                 wanted,

@@ -3,62 +3,123 @@
 //! Two rows of a list change places; a flag that only one row may have goes to another. The order in which the statements did that
 //! is not known. So a row that gives a value up *after* another update of its commit has taken it is told as deleted and
 //! inserted again: deletions come before all updates, insertions after them.
+//!
+//! Under an exclusion constraint, all values count as one that are the same in the columns which it compares by `=`.
 
+use super::Evaluator;
+use crate::catalog::Catalog;
 use crate::catalog::descriptor::{IndexKey, Table};
-use crate::table_codec::TableCodec;
+use crate::ddl::{IndexExpressions, columns_needed};
+use crate::table_codec::{Access, TableCodec};
+use std::sync::Arc;
 use txn::kv::{Key, Value};
 use txn::{Coordinator, Sorter};
 use types::env::Env;
-use types::{Datum, Result};
+use types::{Datum, Result, Row};
 use xxhash_rust::xxh3::xxh3_128;
 
 /// Of a note's key, the part that names a value: the commit's timestamp and a hash.
 const NAME_BYTES: usize = 8 + 16;
 
-/// The columns that decide a row's entry in a unique index.
-pub(super) struct UniqueColumns {
-    index: u32,
+/// A unique index or an exclusion constraint that a subscriber checks after each row.
+pub(super) struct Constraint {
+    /// The place of its index in the table.
+    index: usize,
+    /// Of the columns that decide a row's entry.
     positions: Vec<usize>,
-    /// For each of them, whether a NULL there makes the entry differ from all others.
-    nulls_differ: Vec<bool>,
+    /// `None`: they need a session. Then the values of those columns stand for the entry.
+    expressions: Option<IndexExpressions>,
+    evaluator: Arc<Evaluator>,
 }
 
-impl UniqueColumns {
-    pub fn of(table: &Table) -> Result<Vec<UniqueColumns>> {
+/// Hashes of a row's entry.
+#[derive(Clone, Copy, PartialEq)]
+struct Entry {
+    /// Of what it has in common with all entries that it may be in the way of.
+    name: u128,
+    whole: u128,
+}
+
+impl Constraint {
+    pub fn of(
+        evaluator: &Arc<Evaluator>,
+        catalog: &Arc<Catalog>,
+        table: &Arc<Table>,
+    ) -> Result<Vec<Constraint>> {
         let mut all = Vec::new();
-        for index in table.indexes.iter().filter(|index| index.unique) {
+        for (at, index) in table.indexes.iter().enumerate() {
+            if !index.unique && index.exclusion().is_none_or(|it| it.deferred.is_some()) {
+                continue;
+            }
             let mut deciding = index.clone();
             deciding.include.clear();
-            let positions = Vec::from_iter(crate::ddl::columns_needed(table, &deciding)?);
-            let nulls_differ = positions.iter().map(|position| {
-                let mut keys = index.columns.iter().map(|column| &column.key);
-                !index.nulls_not_distinct && keys.any(|key| *key == IndexKey::Column(*position))
-            });
-            all.push(UniqueColumns {
-                index: index.oid,
-                nulls_differ: nulls_differ.collect(),
-                positions,
+            let expressions =
+                IndexExpressions::compile(&*evaluator.analyser, catalog, table, index);
+            all.push(Constraint {
+                index: at,
+                positions: Vec::from_iter(columns_needed(table, &deciding)?),
+                expressions: expressions.ok().filter(|it| !it.waits()),
+                evaluator: Arc::clone(evaluator),
             });
         }
         Ok(all)
     }
 
-    /// `None`: the row is in no other's way.
-    fn hash(&self, table: &Table, values: &[Datum]) -> Option<u128> {
-        let mut bytes = self.index.to_be_bytes().to_vec();
-        for (at, value) in values.iter().enumerate() {
+    /// `columns`: a row's values at the positions. `None`: it is in no other's way.
+    fn entry(&self, codec: &TableCodec, columns: Row) -> Option<Entry> {
+        let Some(expressions) = &self.expressions else {
+            return self.entry_by_columns(codec, &columns);
+        };
+        let index = codec.index_descriptor(self.index);
+        let mut row = vec![Datum::Null; codec.table().columns.len()];
+        for (position, value) in self.positions.iter().zip(columns) {
+            row[*position] = value;
+        }
+        // A row for which they fail is older than the index.
+        let values = expressions
+            .values(index, &row, &self.evaluator.context)
+            .ok()??;
+        let equal = index.exclusion().map_or(values.len(), |it| it.equal());
+        let mut bytes = index.oid.to_be_bytes().to_vec();
+        let mut name_bytes = bytes.len();
+        let keys = codec.key_columns(Access::Secondary(self.index));
+        for (at, (key, value)) in keys.iter().zip(&values).enumerate() {
+            if value.is_null() && !index.nulls_not_distinct {
+                return None;
+            }
+            key.encode(&mut bytes, value);
+            if at < equal {
+                name_bytes = bytes.len();
+            }
+        }
+        Some(Entry {
+            name: xxh3_128(&bytes[..name_bytes]),
+            whole: xxh3_128(&bytes),
+        })
+    }
+
+    fn entry_by_columns(&self, codec: &TableCodec, columns: &[Datum]) -> Option<Entry> {
+        let index = codec.index_descriptor(self.index);
+        let mut bytes = index.oid.to_be_bytes().to_vec();
+        for (position, value) in self.positions.iter().zip(columns) {
+            let is_key = index
+                .columns
+                .iter()
+                .any(|it| it.key == IndexKey::Column(*position));
             match value {
-                Datum::Null if self.nulls_differ[at] => return None,
+                Datum::Null if is_key && !index.nulls_not_distinct => return None,
                 Datum::Null => {}
-                _ => value.write_binary(&table.columns[self.positions[at]].sql_type, &mut bytes),
+                _ => value.write_binary(&codec.table().columns[*position].sql_type, &mut bytes),
             }
             bytes.extend_from_slice(&bytes.len().to_be_bytes());
         }
-        Some(xxh3_128(&bytes))
+        let name = xxh3_128(&bytes);
+        Some(Entry { name, whole: name })
     }
 }
 
-/// Notes of values that are taken (empty) and given up (with the update). Keys: name of the value · the update's key.
+/// Notes of values that are taken (empty) and given up (with the update). Keys: name of the value · the update's key · one more
+/// byte if it is taken, so that no update is in its own way.
 pub(super) struct Swaps(Sorter);
 
 impl Swaps {
@@ -71,15 +132,15 @@ impl Swaps {
         &mut self,
         (key, record): (&[u8], &[u8]),
         codec: &TableCodec,
-        uniques: &[UniqueColumns],
+        constraints: &[Constraint],
         rows: [&[u8]; 2],
     ) -> Result<()> {
-        for unique in uniques {
-            let [old, new] = rows.map(|row| codec.decode_row(row, &unique.positions));
-            let [given, taken] = [old?, new?].map(|values| unique.hash(codec.table(), &values));
-            for (hash, record) in [(given, record), (taken, &[][..])] {
-                if let Some(hash) = hash.filter(|_| given != taken) {
-                    let name = [&key[..8], &hash.to_be_bytes(), key].concat();
+        for constraint in constraints {
+            let [old, new] = rows.map(|row| codec.decode_row(row, &constraint.positions));
+            let [given, taken] = [old?, new?].map(|columns| constraint.entry(codec, columns));
+            for (entry, mark, record) in [(given, &[][..], record), (taken, &[0][..], &[][..])] {
+                if let Some(entry) = entry.filter(|_| given != taken) {
+                    let name = [&key[..8], &entry.name.to_be_bytes(), key, mark].concat();
                     self.0.push(name, record.to_vec())?;
                 }
             }

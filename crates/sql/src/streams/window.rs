@@ -6,10 +6,12 @@
 
 use super::source::Source;
 use super::swaps::Swaps;
+use crate::catalog::descriptor::ObjectId;
 use crate::instance::Instance;
 use crate::table_codec::Access;
 use futures::TryStreamExt;
-use std::collections::BTreeMap;
+use logical::Encoder;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use txn::Sorter;
 use txn::history::{HistoryRequest, KeyChange};
@@ -44,6 +46,30 @@ pub enum Event {
     Passed(Timestamp),
 }
 
+impl Event {
+    /// The encoder has ended all earlier transactions.
+    pub(super) fn encode(self, encoder: &mut Encoder) -> Result<()> {
+        match self {
+            Event::Row {
+                at,
+                source,
+                before,
+                after,
+            } => {
+                let row = |stored: Option<&[u8]>| stored.map(|it| source.row(it)).transpose();
+                let (old, new) = (row(before.as_deref())?, row(after.as_deref())?);
+                encoder.row(at, &source.relation, old.as_deref(), new.as_deref());
+            }
+            Event::Truncate { at, sources } => {
+                let relations = sources.iter().map(|it| Arc::clone(&it.relation));
+                encoder.truncate(at, &relations.collect::<Vec<_>>());
+            }
+            Event::Passed(_) => {}
+        }
+        Ok(())
+    }
+}
+
 /// The time in which the rows of a table are read under one definition: above `after` and not above `upto`.
 pub(super) struct Stretch {
     pub source: Arc<Source>,
@@ -57,6 +83,8 @@ pub(super) struct Outline {
     /// Those of one table follow each other in time.
     pub stretches: Vec<Stretch>,
     pub truncates: BTreeMap<Timestamp, Vec<Arc<Source>>>,
+    /// Tables, each with the commit after which it is not followed.
+    pub ends: BTreeSet<(ObjectId, Timestamp)>,
     /// Stretches whose rows are all deleted by the commit at that timestamp.
     deletions: Vec<(usize, Timestamp)>,
 }
@@ -215,13 +243,9 @@ impl Window {
     /// `number`: of the change's stretch.
     fn add_to(&mut self, number: usize, mut change: KeyChange, swaps: &mut Swaps) -> Result<()> {
         let source = &self.outline.stretches[number].source;
-        let (oid, actions) = (source.table().oid, source.actions);
-        let is_wanted = match (&change.before, &change.after) {
-            (_, None) => actions.delete,
-            (Some(_), _) => actions.update,
-            (None, _) => actions.insert,
-        };
-        if !is_wanted {
+        let oid = source.table().oid;
+        let is_last = self.outline.ends.contains(&(oid, change.at));
+        if !source.wants(&change) || is_last && !source.can_read(&change) {
             return Ok(());
         }
         if let Some(filters) = &source.filters {
@@ -243,7 +267,7 @@ impl Window {
             swaps.note(
                 (&key, &record),
                 &source.codec,
-                &source.uniques,
+                &source.constraints,
                 [&before, &after],
             )?;
         }

@@ -1,6 +1,7 @@
 //! Logical replication as a client sees it: through definitions, splits and merges, and while its node dies.
 
 mod reader;
+mod subscribers;
 
 use crate::cluster::{at_last, number, start, start_with, until};
 use crate::node::{DEADLINE, Node};

@@ -112,6 +112,13 @@ impl Slots {
         self.change_free(name, waits, |_| Ok(None)).await.map(drop)
     }
 
+    /// A slot that no other session holds.
+    pub async fn find(&self, name: &str) -> Result<Slot> {
+        let keep = |slot: &Slot| self.require_database(slot).map(|()| Some(slot.clone()));
+        let found = self.change_free(name, false, keep).await?;
+        found.ok_or_else(|| missing(name))
+    }
+
     /// Makes the session the slot's holder.
     pub async fn take(&self, name: &str) -> Result<Slot> {
         let take = |slot: &Slot| {
@@ -217,7 +224,9 @@ impl Slots {
             let other = slot.live_holder(&survey).filter(|it| *it != self.session);
             if other.is_none() {
                 let changed = change(&slot)?;
-                if self.replace(name, Some(&slot), changed.as_ref()).await? {
+                if changed.as_ref() == Some(&slot)
+                    || self.replace(name, Some(&slot), changed.as_ref()).await?
+                {
                     return Ok(changed);
                 }
             }
