@@ -146,6 +146,17 @@ impl Clock for SetClock {
 /// Or else its saga would be lost if the alarm were.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_transaction_that_commits_an_hour_late_lowers_the_floor() {
+    commit_an_hour_late(r#""sql": "SELECT 1""#, 0).await;
+}
+
+/// No alarm was due when it started its saga.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sleep_that_is_over_before_its_commit_lowers_the_floor() {
+    commit_an_hour_late(r#""sleep": "10s""#, 10_000_000).await;
+}
+
+/// `due_micros`: how long after the saga's start its only step is due.
+async fn commit_an_hour_late(action: &str, due_micros: i64) {
     const BEGUN: i64 = 1 << 40;
     let mut env = node::testing::real_env();
     let clock = Arc::new(SetClock {
@@ -168,7 +179,9 @@ async fn a_transaction_that_commits_an_hour_late_lowers_the_floor() {
         })
     };
     client
-        .ok(r#"SELECT phantom.define_saga('s', '{"steps": [{"name": "a", "sql": "SELECT 1"}]}')"#)
+        .ok(&format!(
+            r#"SELECT phantom.define_saga('s', '{{"steps": [{{"name": "a", {action}}}]}}')"#
+        ))
         .await;
     client
         .ok("BEGIN ISOLATION LEVEL SERIALIZABLE; SELECT phantom.start_saga('s')")
@@ -183,7 +196,7 @@ async fn a_transaction_that_commits_an_hour_late_lowers_the_floor() {
         .await
         .expect("a sweep raises it");
     client.ok("COMMIT").await;
-    assert_eq!(floor().await, BEGUN);
+    assert_eq!(floor().await, BEGUN + due_micros);
     assert_eq!(client.ok("SELECT phantom.await_saga(1)").await, ["done"]);
     store.shutdown().await;
 }

@@ -5,7 +5,6 @@
 
 use super::keys::{self, Item};
 use super::registry::{Privilege, Version};
-use super::runner::AHEAD_MICROS;
 use super::{Aftermath, ENDS, decode, encode};
 use crate::access::Rights;
 use crate::catalog::descriptor::ObjectId;
@@ -280,10 +279,8 @@ impl Ledger<'_> {
         }
         let Some(due) = due else { return Ok(None) };
         self.txn.put(item.due_key(due), value)?;
-        if due <= now + AHEAD_MICROS {
-            let earliest = self.aftermath.due[item.partition()].get_or_insert(due);
-            *earliest = due.min(*earliest);
-        }
+        let earliest = self.aftermath.due[item.partition()].get_or_insert(due);
+        *earliest = due.min(*earliest);
         Ok(Some(due))
     }
 

@@ -41,7 +41,7 @@ use ledger::Stored;
 use metrics::{Counter, Gauge, counter, describe_counter, describe_gauge, gauge};
 use parking_lot::Mutex;
 use registry::Version;
-use runner::Alarm;
+use runner::{AHEAD_MICROS, Alarm};
 use saga::{Saga, State};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -71,7 +71,7 @@ pub(crate) struct Sagas {
 /// What is to be told once a transaction that has changed sagas is committed.
 #[derive(Default)]
 pub(crate) struct Aftermath {
-    /// For each partition, the earliest of the new entries that are due soon.
+    /// For each partition, the earliest of the new entries. However far ahead it is, the commit may come later.
     due: [Option<i64>; PARTITIONS],
     /// By [`ENDS`].
     ended: [u64; 3],
@@ -117,8 +117,11 @@ impl Instance {
         for (counter, count) in self.sagas.ended.iter().zip(aftermath.ended) {
             counter.increment(count);
         }
+        let soon = self.env.clock.wall_micros() + AHEAD_MICROS;
         for (partition, due) in aftermath.due.into_iter().enumerate() {
-            let Some(due) = due else { continue };
+            let Some(due) = due.filter(|due| *due <= soon) else {
+                continue;
+            };
             let home = keys::partition(partition);
             let holder = self
                 .coordinator
