@@ -199,3 +199,45 @@ fn what_a_cluster_rejects_is_not_lost_and_stops_nothing() {
         .await;
     });
 }
+
+#[test]
+fn children_of_a_parent_that_nobody_has_deleted_stay_at_their_source() {
+    tell(&[0, 0], |s| async move {
+        s.everywhere(
+            "CREATE TABLE users (id int PRIMARY KEY, name text);
+             CREATE TABLE posts (id int PRIMARY KEY, author int8);
+             CREATE TABLE links (id int PRIMARY KEY, post int REFERENCES posts ON DELETE SET NULL)",
+        )
+        .await;
+        s.at(0, "INSERT INTO posts VALUES (9, 9)").await;
+        s.everywhere("ALTER TABLE posts ADD FOREIGN KEY (author) REFERENCES users ON DELETE CASCADE NOT VALID").await;
+        s.at(
+            1,
+            "ALTER TABLE users ADD CONSTRAINT short CHECK (length(name) < 3)",
+        )
+        .await;
+        s.join("users, posts, links").await;
+        s.at(0, "INSERT INTO users VALUES (1, 'long'); INSERT INTO posts VALUES (1, 1); INSERT INTO links VALUES (5, 1)").await;
+        let conflicts = [
+            r#"links|{"id": 5}|rejected|open"#,
+            r#"posts|{"id": 1}|rejected|open"#,
+            r#"posts|{"id": 9}|rejected|open"#,
+            r#"users|{"id": 1}|rejected|open"#,
+        ];
+        s.expect(CONFLICTS, &conflicts).await;
+        let all = "SELECT * FROM posts UNION ALL SELECT * FROM links ORDER BY 1";
+        assert_eq!(s.at(0, all).await, ["1|1", "5|1", "9|9"]);
+        assert_eq!(s.at(1, all).await, ["5|null"]);
+        s.at(0, "DELETE FROM posts WHERE id = 9").await;
+        s.at(1, "ALTER TABLE users DROP CONSTRAINT short").await;
+        for table in ["users", "posts", "links"] {
+            let own = format!("relation::text = '{table}' AND key->>'id' <> '9'");
+            s.at(
+                1,
+                &format!("SELECT phantom.replay_conflict(id) FROM phantom.conflicts WHERE {own}"),
+            )
+            .await;
+        }
+        s.expect(all, &["1|1", "5|1"]).await;
+    });
+}

@@ -8,16 +8,20 @@
 //!
 //! These are writes of this cluster, so all clusters end with the same states, and with rows that depend on their own states alone. They
 //! take the earliest time that they can, to win against no client. A removed row is in its conflict's record, and can be replayed.
+//!
+//! A parent is *gone* if its state says so. One that this cluster has rejected, or that never was, is no reason to touch the row in
+//! other clusters: the same is done to it here alone, and recorded as a rejection.
 
 use super::applying::{Applier, Doubtful, Slot, forbids, misfit, states_of};
-use super::states::{CONFLICTS, STYLE, state_of};
+use super::states::{CONFLICTS, STYLE, States, state_of};
 use crate::access::Actor;
 use crate::catalog::descriptor::{ObjectId, ReferentialAction};
-use crate::dml::prepared::Prepared;
+use crate::dml::key_types::Link;
+use crate::dml::prepared::{Outgoing, Prepared};
 use replication::conflict::{Kind, Status};
 use replication::{Conflict, Life, Resolution, Rule, Rules, State, Version};
 use txn::kv::{Key, LockMode};
-use types::{Datum, Error, Result, Row, SqlType, key};
+use types::{Datum, Error, Result, Row, SqlState, SqlType, key};
 
 impl Applier<'_> {
     pub(super) async fn repair(&mut self) -> Result<()> {
@@ -102,6 +106,8 @@ impl Applier<'_> {
             {
                 continue;
             }
+            let is_rejected = self.reject_unless_gone(prepared, outgoing, &row).await?;
+            let is_shared = prepared.states.is_some() && !is_rejected;
             let gone = format!("its parent in table {} is gone", outgoing.parent.name);
             let mut new = row.clone();
             for position in outgoing.key.columns_set_on_delete() {
@@ -112,7 +118,7 @@ impl Applier<'_> {
                 && misfit(self.complete(prepared, &mut new).await)?.is_ok()
                 && self.holders(prepared, &slot, &new).await?.is_empty()
             {
-                if prepared.states.is_some() {
+                if is_shared {
                     let why = (
                         Kind::ForeignKey,
                         Status::Resolved,
@@ -125,7 +131,7 @@ impl Applier<'_> {
                 continue;
             }
             let is_expected = !forbids(outgoing.key.on_delete) && !sets_null;
-            if prepared.states.is_some() {
+            if is_shared {
                 let status = if is_expected {
                     Status::Resolved
                 } else {
@@ -136,12 +142,71 @@ impl Applier<'_> {
                     .remove(prepared, slot, &row, (Kind::ForeignKey, status, outcome))
                     .await;
             }
-            if !is_expected {
+            if !is_expected && !is_rejected {
                 self.note_local_loss(prepared, &doubtful, &row).await?;
             }
             return self.write(prepared, slot, None, &doubtful.cause).await;
         }
         Ok(())
+    }
+
+    /// Of a row without its parent. `true`: it is replicated, and is recorded as rejected.
+    async fn reject_unless_gone(
+        &mut self,
+        prepared: &Prepared,
+        outgoing: &Outgoing,
+        row: &Row,
+    ) -> Result<bool> {
+        let Some(states) = &prepared.states else {
+            return Ok(false);
+        };
+        if self.may_be_gone(prepared, outgoing, row).await? {
+            return Ok(false);
+        }
+        let (key, state) = self.state_of_row(prepared, row).await?;
+        let message = format!("its parent is not in table \"{}\"", outgoing.parent.name);
+        let error = Error::new(SqlState::FOREIGN_KEY_VIOLATION, message);
+        let version = standing(&state, &states.rules).winner;
+        self.reject(prepared, &key, version, &error).await
+    }
+
+    /// Whether a row's parent may have been deleted or removed. Its state is found only by its primary key.
+    async fn may_be_gone(
+        &mut self,
+        child: &Prepared,
+        outgoing: &Outgoing,
+        row: &Row,
+    ) -> Result<bool> {
+        let (key, set) = (&outgoing.key, self.set);
+        let is_named = |states: &States| {
+            let mut own = states.key.iter();
+            own.len() == key.referenced_columns.len()
+                && own.all(|(_, at)| key.referenced_columns.contains(at))
+        };
+        let parent = set.get(outgoing.parent.oid).ok();
+        let Some(parent) = parent.filter(|it| it.states.as_deref().is_some_and(is_named)) else {
+            return Ok(true);
+        };
+        let link = Link {
+            key,
+            child: &child.table,
+            parent: &parent.table,
+        };
+        let values = Vec::from_iter(key.columns.iter().map(|at| row[*at].clone()));
+        let Some(values) = link.in_parent(&values) else {
+            return Ok(false);
+        };
+        let mut named = vec![Datum::Null; parent.table.columns.len()];
+        for (at, value) in key.referenced_columns.iter().zip(values.iter()) {
+            named[*at] = value.clone();
+        }
+        let states = states_of(parent);
+        let state = state_of(
+            self.lock(parent, &states.state_key(&named), LockMode::Update)
+                .await?,
+        )?;
+        let is_decided = states.rules.row == Rule::Function && state.versions().len() > 1;
+        Ok(is_decided || !state.versions().is_empty() && state.resolve(&states.rules).is_none())
     }
 
     /// Takes a replicated row out of all clusters. `slot` may have it or not.
