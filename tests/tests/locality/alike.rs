@@ -5,7 +5,7 @@ use crate::executors::Generator;
 use crate::gateways::Client;
 use bytes::Bytes;
 
-const STEPS: u64 = 500;
+const STEPS: u64 = 700;
 
 /// `%` is the schema. In `spread` the column `phantom_region` is hidden, so it is always named.
 const TABLES: &str = "
@@ -14,7 +14,10 @@ const TABLES: &str = "
     CREATE UNIQUE INDEX ON %.p (phantom_region, c) WHERE c > 3;
     CREATE INDEX ON %.p (c);
     CREATE TABLE %.q (a int REFERENCES %.p ON DELETE CASCADE ON UPDATE CASCADE, b int REFERENCES %.p (b) ON DELETE SET NULL,
-        c int UNIQUE DEFERRABLE, phantom_region text NOT NULL DEFAULT phantom.gateway_region()) $";
+        c int UNIQUE DEFERRABLE, phantom_region text NOT NULL DEFAULT phantom.gateway_region()) $;
+    CREATE TABLE %.r (a int PRIMARY KEY DEFERRABLE, b int UNIQUE NULLS NOT DISTINCT, c int REFERENCES %.r (b) ON UPDATE RESTRICT,
+        phantom_region text NOT NULL DEFAULT phantom.gateway_region(), EXCLUDE USING gist (int4range(a + b, a + b + 1) WITH &&) WHERE (b > 0)) $;
+    CREATE UNIQUE INDEX ON %.r ((a - b)) INCLUDE (phantom_region)";
 
 /// As in [`Generator`]; `~` is a region. No statement depends on the order of rows, not even for which error it gets.
 const STATEMENTS: &[&str] = &[
@@ -27,6 +30,10 @@ const STATEMENTS: &[&str] = &[
     "MERGE INTO %.p USING (VALUES (#)) v (i) ON a = i WHEN MATCHED THEN UPDATE SET phantom_region = ~ WHEN NOT MATCHED THEN INSERT (a) VALUES (i)",
     "DELETE FROM %.[p|q] WHERE [a = #|b = #|c = # AND phantom_region = ~]",
     "SELECT a, b, c, phantom_region FROM %.[p|q] WHERE [a = #|b = #|a IN (#, #, #)|b IN (#, #)|c < #] [|AND phantom_region = ~] [|FOR UPDATE]",
+    "INSERT INTO %.p (a, b, phantom_region) VALUES (#, #, ~), (#, #, ~), (#, #, ~) ON CONFLICT [|(a)|(b)] DO NOTHING",
+    "INSERT INTO %.r (a, b, c, phantom_region) VALUES (#, [#|#|NULL], [#|NULL], ~) [|ON CONFLICT (b) DO UPDATE SET phantom_region = ~]",
+    "UPDATE %.r SET [a = #,|b = #,|c = #,|] phantom_region = ~ WHERE [a|b] = #",
+    "[DELETE FROM %.r WHERE a = #|UPDATE %.r SET phantom_region = ~|SELECT a, b, c FROM %.r WHERE a = # OR b IS NULL]",
     "SELECT array_agg(a) FROM (SELECT a FROM %.p [|WHERE phantom_region = ~] ORDER BY [a|a DESC|b, a] LIMIT #) x",
     "SELECT q.c, p.phantom_region FROM %.q JOIN %.p ON [p.a = q.a|p.b = q.b] [|FOR UPDATE]",
 ];
@@ -74,7 +81,8 @@ async fn random_statements_have_the_same_effects() {
             "{sql}: {plain:?}"
         );
         succeeded += u64::from(plain.is_ok());
-        let all = "SELECT 'p', a, b, c, phantom_region FROM %.p UNION ALL SELECT 'q', a, b, c, phantom_region FROM %.q";
+        let all = "SELECT 'p', a, b, c, phantom_region FROM %.p UNION ALL SELECT 'q', a, b, c, phantom_region FROM %.q
+            UNION ALL SELECT 'r', a, b, c, phantom_region FROM %.r";
         let plain = outcome(client, &all.replace('%', "plain")).await;
         let spread = outcome(client, &all.replace('%', "spread")).await;
         assert_eq!(spread, plain, "after step {step}: {sql}");
