@@ -135,6 +135,7 @@ pub(crate) mod series;
 pub(crate) mod session_pool;
 mod set_functions;
 mod set_operations;
+mod set_order;
 mod shift;
 mod single_rows;
 pub(crate) mod sleep;

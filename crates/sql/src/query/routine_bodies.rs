@@ -5,7 +5,8 @@
 //! place (`rows::bind::bodies`); all other executors make the call.
 //!
 //! Most functions are VOLATILE because nothing else was said. Such a one takes a snapshot of its own. A statement that neither writes,
-//! locks nor has other volatile calls cannot tell that from its own snapshot, so there the function counts as STABLE.
+//! locks nor has other volatile calls cannot tell that from its own snapshot, so there the function counts as STABLE. One that calls
+//! PL/pgSQL does not: it may be there to raise an error, also where nothing reads its value.
 
 use super::binder::{Binder, Bound, placeholder};
 use super::coerce::can_cast;
@@ -23,6 +24,8 @@ use types::SqlType;
 
 /// Levels of bodies within each other. Each multiplies the time for binding.
 const MAX_LEVELS: usize = 3;
+/// Bodies that are bound for one query, on all levels. The row executor would not plan many more.
+const MAX_BODIES: usize = 64;
 
 /// The query of a function.
 pub struct Body {
@@ -33,6 +36,8 @@ pub struct Body {
     pub value: Expr,
     /// Unless empty, the fields of that value.
     pub fields: Vec<Expr>,
+    /// The call stands in FROM.
+    pub is_in_from: bool,
 }
 
 /// The binder's state in this.
@@ -40,6 +45,10 @@ pub struct Body {
 pub(super) struct Bodies {
     /// How many lie around what is being bound.
     pub level: usize,
+    /// How many have been bound so far, whether or not they were of use.
+    pub count: usize,
+    /// What has been bound calls PL/pgSQL, perhaps in a body.
+    pub may_raise: bool,
     /// The statement is assumed to have nothing volatile but such functions.
     pub may_be_volatile: bool,
     /// The plan relies on that.
@@ -93,7 +102,7 @@ pub fn takes_part_of_set(plan: &LogicalPlan) -> bool {
 
 impl Binder<'_> {
     /// `None`: the function has to be called. What is wrong with a body is said then.
-    pub(super) fn body_of(&mut self, callee: &Callee) -> Option<Arc<Body>> {
+    pub(super) fn body_of(&mut self, callee: &Callee, is_in_from: bool) -> Option<Arc<Body>> {
         let (routine, around) = (&callee.routine, &self.planner.surrounding);
         let calls = around.calls.filter(|_| self.may_have_body(callee))?;
         let program = program(routine).ok()?;
@@ -122,11 +131,18 @@ impl Binder<'_> {
         };
         let bodies = Bodies {
             level: self.bodies.level + 1,
+            count: self.bodies.count + 1,
+            may_raise: false,
             ..self.bodies
         };
+        // One that fails does not tell how many it has bound.
+        self.bodies.count = MAX_BODIES;
         let (mut binder, bound) = planner.bind(&query, &variables.declared(), bodies).ok()?;
-        let body = binder.as_body(bound, callee, &variables)?;
-        if binder.is_volatile() || !own_calls.lock().constants.is_empty() {
+        self.bodies.count = binder.bodies.count;
+        self.bodies.may_raise |= binder.bodies.may_raise;
+        let body = binder.as_body(bound, callee, &variables, is_in_from)?;
+        let must_run = binder.bodies.may_raise && routine.volatility == Volatility::Volatile;
+        if must_run || binder.is_volatile() || !own_calls.lock().constants.is_empty() {
             return None;
         }
         let has_volatile = binder.bodies.has_volatile;
@@ -168,9 +184,16 @@ impl Binder<'_> {
             && !around.is_definition
             && !around.is_unchecked
             && self.bodies.level < MAX_LEVELS
+            && self.bodies.count < MAX_BODIES
     }
 
-    fn as_body(&mut self, bound: Bound, callee: &Callee, variables: &Variables) -> Option<Body> {
+    fn as_body(
+        &mut self,
+        bound: Bound,
+        callee: &Callee,
+        variables: &Variables,
+        is_in_from: bool,
+    ) -> Option<Body> {
         let bound = self.settle_unknowns(bound).ok()?;
         let columns = bound
             .plan
@@ -205,6 +228,7 @@ impl Binder<'_> {
         Some(Body {
             plan: bound.plan,
             parameters,
+            is_in_from,
             value: value.expr,
             fields: fields.into_iter().map(|(_, it)| it.expr).collect(),
         })

@@ -408,13 +408,13 @@ impl Binder<'_> {
             && !is_recursive
             && !around.is_definition
             && around.returned.is_empty();
-        let is_table = routine.returns_set
-            && site.clause == super::from_functions::CLAUSE
-            && site.scope.parent.is_none();
+        let is_in_from = site.clause == super::from_functions::CLAUSE;
+        let is_table = routine.returns_set && is_in_from && site.scope.parent.is_none();
         // Nothing is gained for a value that is computed once.
         if !is_recursive && (is_table || !is_ahead && (has_rows || self.bodies.level > 0)) {
-            callee.body = self.body_of(&callee);
+            callee.body = self.body_of(&callee, is_in_from);
         }
+        self.bodies.may_raise |= routine.language == Language::Plpgsql;
         let volatility = match (&callee.body, routine.volatility) {
             (Some(_), Volatility::Volatile) => Volatility::Stable,
             (_, declared) => declared,

@@ -79,6 +79,7 @@ impl Runtime {
         let mut physical = PhysicalOptimizer::new().rules;
         super::facts::JoinsByFacts::replace_in(&mut physical);
         super::safeguards::Safeguards::insert_in(&mut physical);
+        physical.insert(0, Arc::new(super::set_order::SetOrder));
         physical.insert(0, Arc::new(super::grouping_sets::GroupingSets));
         physical.push(Arc::new(super::union_order::UnionOrder));
         physical.push(Arc::new(super::join_keys::FilterByJoinKeys));

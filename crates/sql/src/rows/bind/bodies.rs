@@ -84,6 +84,12 @@ impl Planner<'_> {
         }
         columns.insert(place, own[0]);
         self.made.fields = Some((own[0], own[1..].to_vec()));
+        // A select list sees only the rows that FROM and WHERE give, in their order. So neither side is taken apart.
+        let [input, rows] =
+            [input, rows].map(|side| match call.body.is_in_from || is_one_row(&side) {
+                true => side,
+                false => whole(side),
+            });
         let all = self.joined(input, rows, Vec::new(), unnest.options.preserve_nulls());
         Ok((self.since(first, Kind::Join(all)), columns))
     }
@@ -139,6 +145,12 @@ impl Planner<'_> {
         let shown = [std::slice::from_ref(&body.value), &body.fields].concat();
         self.project(rows, &shown, &scope)
     }
+}
+
+/// As one member of the join that it becomes a part of.
+fn whole(relation: Relation) -> Relation {
+    let slots = relation.slots.clone();
+    Relation::new(Kind::Join(Join::around(relation)), slots)
 }
 
 fn is_one_row(relation: &Relation) -> bool {

@@ -49,7 +49,8 @@ impl Planner<'_> {
             }
             Kind::Union(parts, columns) if !order.is_empty() => {
                 let limited = |(part, own): (Relation, Vec<Slot>)| {
-                    let Some(order) = self.order_of_part(order, columns, &own) else {
+                    let order = self.order_of_part(order, columns, &own);
+                    let Some(order) = order.filter(|_| !has_limit(&part)) else {
                         return (part, own);
                     };
                     let moved = conditions
@@ -80,6 +81,16 @@ impl Planner<'_> {
             (self.made.types[slot] == self.made.types[key.slot]).then_some(Order { slot, ..*key })
         };
         order.iter().map(in_part).collect()
+    }
+}
+
+/// Such a part gains little. And a sort plans its input in several ways, which would multiply in unions within each other.
+fn has_limit(part: &Relation) -> bool {
+    match &part.kind {
+        Kind::Step(Step::Limit(_), _) => true,
+        Kind::Step(_, input) | Kind::Ordered(_, input) | Kind::Barrier(input) => has_limit(input),
+        Kind::Join(join) => matches!(&join.members[..], [only] if has_limit(&only.relation)),
+        _ => false,
     }
 }
 
