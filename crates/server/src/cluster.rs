@@ -340,6 +340,10 @@ pub async fn open(
         .find_cluster(&targets)
         .await
         .map_err(StartError::Open)?;
+    // A restart does not settle the doubt.
+    founds |= !settings.bootstrap
+        && identity.store == StoreId(1)
+        && sql::peers::Peers::other_nodes(&*peers).is_empty();
     Ok(ClusterNode {
         store,
         directory,
@@ -367,7 +371,7 @@ impl Doubtful {
         let stray = stray.as_ref().filter(|_| self.founds)?;
         Some(format!(
             "this node has founded a cluster of its own, since its data folder was empty, and node {} of cluster {:032x} looks for a \
-             peer at its address. If this node was to be a member there, start it with an empty data folder and --join {}",
+             peer at its address. If this node was to be a member there, start it with an empty data folder and --join {}; if not, with --bootstrap",
             stray.store, stray.cluster, stray.address
         ))
     }

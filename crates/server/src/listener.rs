@@ -7,6 +7,7 @@ pub use socket_file::{SocketFile, socket_path};
 use crate::compute::Compute;
 use crate::open_files::Shares;
 use crate::phase::Phase;
+use crate::tls::{Renewed, Tls};
 use crate::wire::socket::{Socket, prepare_for_client};
 use crate::wire::{WireServer, connection};
 use std::net::SocketAddr;
@@ -22,6 +23,9 @@ pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// After an accept failed for want of file descriptors or memory.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
+/// For so long after a start clients wait for the node. Later they are refused, so that they try their next host.
+const START_PATIENCE: Duration = Duration::from_secs(5);
+
 /// Where clients come in.
 pub struct Listener {
     pub tcp: TcpListener,
@@ -29,6 +33,24 @@ pub struct Listener {
 }
 
 impl Listener {
+    /// Answers clients until the future is dropped, while the node opens.
+    pub async fn put_off(&self, tls: Option<&Renewed<Tls>>) -> std::convert::Infallible {
+        tokio::time::sleep(START_PATIENCE).await;
+        let sockets = Arc::new(Semaphore::new(Shares::of_process().starting));
+        loop {
+            let socket = Arc::clone(&sockets).acquire_owned().await;
+            let Ok((stream, peer)) = self.accept().await else {
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+                continue;
+            };
+            let tls = peer.and(tls).map(Renewed::current);
+            tokio::spawn(async move {
+                connection::put_off(stream, tls).await;
+                drop(socket);
+            });
+        }
+    }
+
     /// A client of the Unix socket has no address. Dropping the future loses nothing.
     async fn accept(&self) -> std::io::Result<(Socket, Option<SocketAddr>)> {
         let by_file = async {

@@ -186,6 +186,7 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
     let (end_rpc, rpc_ends) = watch::channel(false);
     let opened = tokio::select! {
         opened = open(&config, &compute, listening, rpc_ends) => opened,
+        never = sql_listener.put_off(tls.as_ref()) => match never {},
         // While it searches or waits for a quorum there is nothing to lose.
         () = stop.received() => return Ok(()),
     };
@@ -433,7 +434,9 @@ async fn open(
             // Too few nodes are up, or two founded the catalog at once.
             Err(error) if is_temporary(&error) => {
                 if !std::mem::replace(&mut told, true) {
-                    eprintln!("waiting for more nodes of the cluster: {error}");
+                    eprintln!(
+                        "waiting for more nodes of the cluster: {error}\nHint: start the others. If most are lost for good, restore a backup into a new cluster."
+                    );
                 }
                 tokio::time::sleep(QUORUM_PAUSE).await;
             }

@@ -148,7 +148,7 @@ impl LocalShards {
     /// Whether the lease holds now: to be asked after the answer was made.
     fn holds_now(&self, replica: &Replica) -> std::result::Result<(), Failure> {
         let end = replica.lease_end();
-        if end == Timestamp::MAX || self.time.peek() <= end {
+        if end == Timestamp::MAX || self.time.peek_for_lease() <= end {
             return Ok(());
         }
         Err(replica.not_holder())
@@ -292,7 +292,7 @@ impl ShardServer for LocalShards {
 
     fn reads_here(&self, shard: ShardId) -> bool {
         let replica = self.replicas.get(shard);
-        replica.is_some_and(|replica| replica.has_read_lease(self.time.peek()))
+        replica.is_some_and(|replica| replica.has_read_lease(self.time.peek_for_lease()))
     }
 
     fn closed_at(&self, shard: ShardId) -> Timestamp {

@@ -39,9 +39,12 @@ use types::{Error, Result, SqlState, long_work};
 /// Process ids that one node gives before it begins again.
 const PIDS_PER_NODE: i32 = 1_000_000;
 
-/// Failures in a row after which the cleaner leaves its work to the next definition or start. With their pauses they last a minute
+/// Failures in a row after which the cleaner leaves its work to its next start. With their pauses they last a minute
 /// or more, which is longer than an election or a move of a lease.
 const MAX_CLEANUP_RETRIES: u32 = 300;
+
+/// Between two looks for what dropped objects have left.
+const LEFTOVERS_EVERY: Duration = Duration::from_secs(300);
 
 /// Of so many sessions the last ones are for superusers: three as in PostgreSQL, and fewer of very few.
 pub(crate) fn reserved_connections(max_connections: usize) -> usize {
@@ -246,6 +249,7 @@ impl Instance {
             env,
         });
         instance.after_definition();
+        instance.watch_dropped();
         instance.watch_jobs();
         instance.watch_standing_jobs();
         instance.watch_temporary_schemas();
@@ -263,6 +267,16 @@ impl Instance {
         let definitions = ReadScope::Spans(&[]);
         self.coordinator.read_timestamp(definitions).await?;
         self.catch_up().await
+    }
+
+    /// Now, to be compared with timestamps of commits. The wall clock will not do: those do not follow each of its steps.
+    pub(crate) fn physical_time(&self) -> types::Timestamp {
+        let wall =
+            || types::Timestamp::from_millis(self.env.clock.wall_micros().max(0) as u64 / 1000);
+        self.coordinator
+            .shards()
+            .physical_time()
+            .unwrap_or_else(wall)
     }
 
     /// The node's number, followed by six digits that no other session of the node has.
@@ -500,5 +514,26 @@ impl Instance {
             }
         };
         self.env.spawn.spawn("cleanup", Box::pin(task));
+    }
+
+    /// Frees dropped sequences. The system shard's lease holder also takes over from cleaners that have failed or died.
+    fn watch_dropped(self: &Arc<Self>) {
+        let (weak, clock) = (Arc::downgrade(self), Arc::clone(&self.env.clock));
+        let task = async move {
+            loop {
+                clock.sleep_about(LEFTOVERS_EVERY).await;
+                let Some(instance) = weak.upgrade() else {
+                    return;
+                };
+                instance
+                    .sequences
+                    .forget_dropped(&instance.catalog.current());
+                let shards = instance.coordinator.shards();
+                if !shards.is_elsewhere(&store::dropped_spans().start) {
+                    instance.after_definition();
+                }
+            }
+        };
+        self.env.spawn.spawn("leftovers", Box::pin(task));
     }
 }

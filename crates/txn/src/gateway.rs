@@ -207,6 +207,10 @@ impl Shards for Gateway {
         self.shared.open(opening)
     }
 
+    fn physical_time(&self) -> Option<Timestamp> {
+        Some(self.shared.node.physical())
+    }
+
     fn catalog_changed(&self) -> Timestamp {
         self.shared.node.catalog_changed()
     }

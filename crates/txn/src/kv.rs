@@ -399,6 +399,11 @@ pub trait Shards: Send + Sync + 'static {
     /// Asks nobody.
     fn catalog_changed(&self) -> Timestamp;
 
+    /// The wall time that timestamps follow, if the node has one of its own (decision 62).
+    fn physical_time(&self) -> Option<Timestamp> {
+        None
+    }
+
     /// The version of `key` visible at `at`, with its commit timestamp; tombstones are `None`.
     fn get(&self, key: &[u8], at: Timestamp) -> MaybeReady<Result<Option<(Value, Timestamp)>>>;
 

@@ -92,7 +92,9 @@ impl NodeClock {
 
     /// Whether a peer's clock may show this. One that is far ahead must not drag all others with it.
     pub fn is_credible(&self, time: Timestamp) -> bool {
-        time.millis() <= self.peek().millis().saturating_add(self.steps.bound)
+        // The peer may know sooner that a majority has made a step.
+        let now_millis = self.peek().millis().max(self.wall_millis());
+        time.millis() <= now_millis.saturating_add(self.steps.bound)
     }
 
     /// Observes the timestamp of a call or an answer. `false`: it is far ahead, and is not observed.
@@ -103,6 +105,12 @@ impl NodeClock {
             lowered.0 <= self.last.load(Ordering::SeqCst) || self.is_credible(lowered);
         if is_credible {
             self.observe(seen);
+        } else {
+            let seconds = seen.millis().saturating_sub(self.wall_millis()) / 1000;
+            tracing::warn!(
+                seconds,
+                "another node's timestamps are ahead of this clock; it is not listened to until then"
+            );
         }
         is_credible
     }
@@ -111,6 +119,14 @@ impl NodeClock {
     pub fn peek(&self) -> Timestamp {
         self.physical()
             .max(Timestamp(self.last.load(Ordering::SeqCst)))
+    }
+
+    /// The same for the holder of a lease that asks whether it may still answer for the present.
+    pub fn peek_for_lease(&self) -> Timestamp {
+        let millis = self
+            .steps
+            .lease_time(self.wall_millis(), || self.monotonic_millis());
+        Timestamp::from_millis(millis).max(Timestamp(self.last.load(Ordering::SeqCst)))
     }
 
     /// Another node's timestamp was seen: everything given later is above it.

@@ -96,33 +96,52 @@ pub async fn turn_away<S: Transport>(
     server: &WireServer,
     phase: Phase,
 ) {
+    let error = match phase {
+        Phase::Leaving => Error::new(SqlState::CANNOT_CONNECT_NOW, "the node is draining")
+            .hint("Connect to another node of the cluster."),
+        _ => Error::new(
+            SqlState::CANNOT_CONNECT_NOW,
+            "the database system is shutting down",
+        ),
+    };
+    let other = refuse_session(stream, server.tls_for(peer), &error).await;
+    if let Some((_open, Opening::Cancel { pid, secret })) = other {
+        server.instance.cancel_anywhere(pid, secret).await;
+    }
+}
+
+/// Tells a client that the node is not open yet.
+pub async fn put_off<S: Transport>(stream: S, tls: Option<Arc<Tls>>) {
+    let error = Error::new(
+        SqlState::CANNOT_CONNECT_NOW,
+        "the database system is starting up",
+    )
+    .hint("The node is reading its store, or waiting for a majority of its cluster. See its log.");
+    refuse_session(stream, tls, &error).await;
+}
+
+/// Returns a connection that asks for something else than a session.
+async fn refuse_session<S: Transport>(
+    stream: S,
+    tls: Option<Arc<Tls>>,
+    error: &Error,
+) -> Option<(Stream<S>, Opening)> {
     let (mut input, mut output) = (Input::new(MAX_STARTUP_BYTES), Output::default());
-    let tls = server.tls_for(peer);
     let tls = tls.as_ref().map(|tls| &tls.acceptor);
     let opening = startup::open(stream, &mut input, &mut output, tls);
-    match tokio::time::timeout(LAST_WORDS_TIMEOUT, opening).await {
-        Ok(Ok((stream, Opening::Session(_)))) => {
-            let mut io = Io {
-                stream,
-                notices: Default::default(),
-                input,
-                output,
-            };
-            let error = match phase {
-                Phase::Leaving => Error::new(SqlState::CANNOT_CONNECT_NOW, "the node is draining")
-                    .hint("Connect to another node of the cluster."),
-                _ => Error::new(
-                    SqlState::CANNOT_CONNECT_NOW,
-                    "the database system is shutting down",
-                ),
-            };
-            refuse(&mut io, &error).await;
-        }
-        Ok(Ok((_open, Opening::Cancel { pid, secret }))) => {
-            server.instance.cancel_anywhere(pid, secret).await;
-        }
-        _ => {}
-    }
+    let opened = tokio::time::timeout(LAST_WORDS_TIMEOUT, opening).await;
+    let (stream, opening) = opened.ok()?.ok()?;
+    let Opening::Session(_) = opening else {
+        return Some((stream, opening));
+    };
+    let mut io = Io {
+        stream,
+        notices: Default::default(),
+        input,
+        output,
+    };
+    refuse(&mut io, error).await;
+    None
 }
 
 async fn converse<S: Transport>(

@@ -5,7 +5,7 @@ use crate::node::{Node, arguments, eventually, program, start, state};
 use crate::notifications::run;
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 const MAX_CONNECTIONS: &str = "SELECT current_setting('max_connections')::int8";
 
@@ -109,4 +109,24 @@ async fn the_kernel_probes_a_silent_client() {
             fields[1].ends_with(&port) && fields[5].starts_with("02:")
         })
     });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_waits_for_its_cluster_says_so_to_clients() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (own, missing) = (crate::node::free_address(), crate::node::free_address());
+    let mut command = crate::node::start_on(folder.path(), &own);
+    command
+        .args(["--join", &missing])
+        .stdin(Stdio::piped())
+        .stderr(Stdio::null());
+    let mut node = command.spawn().expect("a start");
+    eventually("the port", || TcpStream::connect(&own).ok());
+    let url = format!("postgres://phantom@{own}/phantom");
+    let login = tokio_postgres::connect(&url, tokio_postgres::NoTls);
+    let answer = tokio::time::timeout(crate::node::DEADLINE, login).await;
+    // That closes its input, and so stops it.
+    node.wait().expect("an end");
+    let refused = answer.expect("an answer").map(drop);
+    assert_eq!(state(&refused.expect_err("no cluster")), "57P03");
 }

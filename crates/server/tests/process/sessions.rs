@@ -151,6 +151,9 @@ async fn a_cancel_request_and_drop_database_reach_the_sessions_of_other_nodes() 
     assert_eq!(state(&forced.expect_err("a superuser's session")), "42501");
     run(&shop, "CREATE TABLE t (a int)").await;
     run(&shop, "BEGIN; INSERT INTO t VALUES (1)").await;
-    run(&admin, force).await;
+    let in_block = admin.batch_execute(&format!("BEGIN; {force}")).await;
+    assert_eq!(state(&in_block.expect_err("a block")), "25001");
+    run(&admin, "ROLLBACK").await;
+    admin.execute(force, &[]).await.expect(force);
     assert_eq!(last_words(connection).await, "57P01");
 }

@@ -45,7 +45,7 @@ impl LocalShards {
         if replica.note_read(reads.iter().map(|read| &read.table)) {
             self.start_following(&replica);
         }
-        let now = self.time.peek();
+        let now = self.time.peek_for_lease();
         let newest = reads.iter().try_fold(Timestamp::ZERO, |newest, read| {
             let (start, end) = (&read.span.start, Some(&read.span.end[..]));
             Some(newest.max(replica.stands_for(start, end, now)?))

@@ -49,7 +49,8 @@ impl LocalShards {
         let (mut own, mut leased) = (None, None);
         for (shard, generation) in shards {
             let replica = self.replica(*shard)?;
-            if let Some((since, upto)) = replica.newest_by_read_lease(|| self.time.peek()) {
+            if let Some((since, upto)) = replica.newest_by_read_lease(|| self.time.peek_for_lease())
+            {
                 let (least, most) = leased.unwrap_or((since, upto));
                 leased = Some((since.max(least), upto.min(most)));
             } else {

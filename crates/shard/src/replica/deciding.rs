@@ -294,7 +294,7 @@ impl Replica {
                 // forget the outcome.
                 match state
                     .lease
-                    .filter(|_| self.shared.time.peek() <= self.lease_end())
+                    .filter(|_| self.shared.time.peek_for_lease() <= self.lease_end())
                 {
                     Some(_) => Ok(Told::Now(())),
                     None => Err(self.not_holder()),

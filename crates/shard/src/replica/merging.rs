@@ -225,7 +225,7 @@ impl Replica {
         }
         let lease = state
             .lease
-            .filter(|_| self.shared.time.peek() <= self.lease_end());
+            .filter(|_| self.shared.time.peek_for_lease() <= self.lease_end());
         let Some(lease) = lease else {
             return Err(self.not_holder());
         };

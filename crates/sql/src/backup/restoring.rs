@@ -300,7 +300,7 @@ pub(super) async fn undo(restore: &Restore, txn: &mut Transaction) -> Result<Ste
 
 /// Restored rows must be newer than all timestamps that index entries name.
 async fn wait_until(instance: &Instance, at: u64) -> Result<()> {
-    let now_millis = instance.env.clock.wall_micros().max(0) as u64 / 1000;
+    let now_millis = instance.physical_time().millis();
     let ahead = Duration::from_millis((Timestamp(at).millis() + 1).saturating_sub(now_millis));
     if ahead > MAX_AHEAD {
         let message = format!("the backup is of {}, which has not come yet", time_text(at));

@@ -177,7 +177,7 @@ async fn begin(
 ) -> Result<(Summary, Option<Index>)> {
     let (shards, request) = (instance.coordinator.shards(), &backup.request);
     // Up to now, also if the last commit is older: any moment before the statement can be asked for.
-    let now = Timestamp::from_millis(instance.env.clock.wall_micros().max(0) as u64 / 1000);
+    let now = instance.physical_time();
     let upto = shards.read_timestamp(ReadScope::All).await?.max(now);
     if let Some(name) = &request.database {
         let catalog = store::load(&streams::view(instance, upto)).await?;

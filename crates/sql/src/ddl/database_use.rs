@@ -28,6 +28,11 @@ pub(super) async fn end_sessions(d: &mut DdlContext<'_>, database: &Database) ->
     if ended.is_empty() {
         return Ok(());
     }
+    // No rollback would bring them back.
+    if d.jobs.is_none() {
+        let message = "DROP DATABASE cannot run inside a transaction block";
+        return Err(Error::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
+    }
     if !ended.iter().all(|it| it.takes_signals_of(d.rights())) {
         return Err(denied("permission denied to terminate process"));
     }

@@ -71,8 +71,7 @@ impl Instance {
     }
 
     fn tell_oldest_snapshot(&self) {
-        let now_millis = u64::try_from(self.env.clock.wall_micros() / 1000).unwrap_or(0);
-        let recent = Timestamp::from_millis(now_millis).minus_millis(ROUND.as_millis() as u64);
+        let recent = self.physical_time().minus_millis(ROUND.as_millis() as u64);
         let oldest = self.coordinator.snapshots().oldest_chosen();
         let (Some(peers), Some(oldest)) = (self.peers.get(), oldest.filter(|at| *at < recent))
         else {

@@ -69,6 +69,7 @@ fn from_temporary_file(error: &std::io::Error) -> Error {
         _ => SqlState::IO_ERROR,
     };
     Error::new(state, format!("could not use a temporary file: {error}"))
+        .hint("Start the node with TMPDIR set to a folder that it can write, and that has room.")
 }
 
 fn out_of_memory(what: &str) -> Error {

@@ -14,7 +14,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use txn::Isolation;
 use txn::kv::{LockMode, WaitPolicy};
-use types::{Result, Timestamp};
+use types::Result;
 
 /// How often tables are looked for that are due.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
@@ -61,11 +61,12 @@ fn tables(catalog: &Arc<Catalog>) -> Vec<States> {
 }
 
 async fn sweep(instance: &Instance, states: &States) -> Result<()> {
-    let now_millis = u64::try_from(instance.env.clock.wall_micros() / 1000).unwrap_or(0);
     let retention_millis = states.replicated().retention_micros / 1000;
     // Readers judge by a present that may be a little behind this clock.
     let margin_millis = LOOK_EVERY.as_millis() as u64;
-    let border = Timestamp::from_millis(now_millis).minus_millis(retention_millis + margin_millis);
+    let border = instance
+        .physical_time()
+        .minus_millis(retention_millis + margin_millis);
     for index in [STATES, CONFLICTS] {
         let span = states.span(index);
         let mut pages = instance.view_of(&span).await?.pages([span]);

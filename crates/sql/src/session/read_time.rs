@@ -139,8 +139,12 @@ impl Session {
     /// With `read_from = nearest`: below this the session does not read.
     fn oldest_readable(&self) -> Option<Timestamp> {
         let staleness = self.kept.past.staleness_millis?;
-        let now = u64::try_from(self.instance.env.clock.wall_micros() / 1000).unwrap_or(0);
-        Some(Timestamp::from_millis(now.saturating_sub(staleness)).max(self.seen))
+        Some(
+            self.instance
+                .physical_time()
+                .minus_millis(staleness)
+                .max(self.seen),
+        )
     }
 
     /// Brings the catalog up to where a query is to be planned with it. A region that is cut off has that of a moment ago.

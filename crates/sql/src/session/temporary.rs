@@ -133,9 +133,6 @@ impl Instance {
                 let Some(instance) = weak.upgrade() else {
                     return;
                 };
-                instance
-                    .sequences
-                    .forget_dropped(&instance.catalog.current());
                 if let Err(error) = instance.temporary_round(&mut silences).await {
                     // Other nodes may be unable to write, too.
                     silences = Silences::default();

@@ -55,8 +55,7 @@ const IDLE_LAG_MILLIS: u64 = 1000;
 /// A timestamp that holds all commits acknowledged in the scope. It moves on without commits too, so that the position of an idle
 /// stream does not grow older than the history.
 pub async fn present(instance: &Instance, scope: ReadScope<'_>) -> Result<Timestamp> {
-    let now_millis = u64::try_from(instance.env.clock.wall_micros() / 1000).unwrap_or(0);
-    let lately = Timestamp::from_millis(now_millis).minus_millis(IDLE_LAG_MILLIS);
+    let lately = instance.physical_time().minus_millis(IDLE_LAG_MILLIS);
     let newest = instance.coordinator.read_timestamp(scope).await?;
     Ok(newest.max(lately))
 }

@@ -4,17 +4,19 @@
 //! corrected, and so do the heartbeats and leases that count by it. So a store notes its *origin*, wall time less monotonic time,
 //! whenever a majority agrees with its wall clock. While the wall clock is far from that, time is the origin plus monotonic time.
 //!
-//! Leases stay safe, since monotonic time also passes while the machine is suspended. A store that has heard no other one follows
-//! its wall clock.
+//! A step forward may be right, and the others may have ended this store's leases by it. So the leases from before it count as
+//! over ([`Steps::lease_time`]); those that peers grant afterwards hold. A store that has heard no other one follows its wall clock.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use types::StoreId;
 
 /// No step is large below this many milliseconds, however low the bound on clocks is: a thread may be held up between its
 /// looks at the two clocks.
 const LEAST_STEP_MILLIS: u64 = 1000;
+/// No lease of any kind reaches further ahead than this many milliseconds.
+const LONGEST_LEASE_MILLIS: u64 = 2000;
 const NO_ORIGIN: i64 = i64::MIN;
 
 /// See the module. All times are in milliseconds.
@@ -22,6 +24,8 @@ pub(super) struct Steps {
     /// By how much clocks may differ.
     pub bound: u64,
     origin: AtomicI64,
+    /// The wall time at which that was noted.
+    noted_at: AtomicU64,
     /// What it would be by each peer's wall clock.
     peers: Mutex<BTreeMap<StoreId, i64>>,
 }
@@ -31,6 +35,7 @@ impl Steps {
         Steps {
             bound,
             origin: AtomicI64::new(NO_ORIGIN),
+            noted_at: AtomicU64::new(0),
             peers: Mutex::default(),
         }
     }
@@ -48,6 +53,13 @@ impl Steps {
         }
     }
 
+    /// The time by which a lease that this store holds is over.
+    pub fn lease_time(&self, wall: u64, monotonic: impl FnOnce() -> u64) -> u64 {
+        let noted_at = self.noted_at.load(Ordering::Relaxed);
+        let earlier_leases_end = (noted_at + LONGEST_LEASE_MILLIS).saturating_add(self.bound);
+        self.time(wall, monotonic).max(wall.min(earlier_leases_end))
+    }
+
     /// A peer's wall clock has just shown `theirs`.
     pub fn heard(&self, peer: StoreId, theirs: u64, wall: u64, monotonic: u64) {
         let origin_by = |wall: u64| wall.wrapping_sub(monotonic).cast_signed();
@@ -56,6 +68,7 @@ impl Steps {
         peers.insert(peer, origin_by(theirs));
         let agreeing = peers.values().filter(|it| it.abs_diff(own) <= self.bound);
         if 2 * (1 + agreeing.count()) > 1 + peers.len() {
+            self.noted_at.store(wall, Ordering::Relaxed);
             self.origin.store(own, Ordering::Relaxed);
         }
     }
@@ -68,6 +81,15 @@ impl Steps {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_step_forward_ends_the_leases_from_before_it_and_no_later_ones() {
+        let steps = Steps::new(500);
+        steps.heard(StoreId(2), 10_000, 10_000, 0);
+        assert_eq!(steps.lease_time(10_100, || 100), 10_100);
+        assert_eq!(steps.lease_time(90_100, || 100), 12_500);
+        assert_eq!(steps.lease_time(94_000, || 4000), 14_000);
+    }
 
     #[test]
     fn a_large_step_needs_a_majority() {
