@@ -18,7 +18,7 @@
 use crate::rpc::frame::{Codec, Frame, FrameError, Kind};
 use crate::rpc::hello::{Hello, Identity, PROTOCOL, Purpose, Refusal, Version};
 use crate::rpc::hello::{judge, judge_clock, judge_store};
-use crate::rpc::limits::{LINGER, MAX_HANDSHAKE_FRAME_BYTES, UNSENT_BYTES, cut};
+use crate::rpc::limits::{LINGER, MAX_HANDSHAKE_FRAME_BYTES, cut};
 use crate::rpc::metrics;
 use crate::rpc::tls::RpcTls;
 use crate::rpc::{Setup, Stray};
@@ -273,12 +273,12 @@ fn hello(me: &Identity, purpose: Purpose, wall_micros: i64) -> Hello {
     }
 }
 
-/// Small frames leave at once, and not behind megabytes in the kernel's buffer.
+/// Small frames leave at once, and on Linux not behind megabytes in the kernel's buffer.
 fn tune(tcp: &TcpStream) {
-    let socket = socket2::SockRef::from(tcp);
-    let tuned = tcp
-        .set_nodelay(true)
-        .and_then(|()| socket.set_tcp_notsent_lowat(UNSENT_BYTES));
+    let tuned = tcp.set_nodelay(true);
+    #[cfg(target_os = "linux")]
+    let tuned =
+        tuned.and(socket2::SockRef::from(tcp).set_tcp_notsent_lowat(super::limits::UNSENT_BYTES));
     if let Err(error) = tuned {
         tracing::debug!(%error, "a socket's options");
     }

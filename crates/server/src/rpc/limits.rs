@@ -46,6 +46,7 @@ pub const MAX_ADDRESS_BYTES: usize = 300;
 
 /// Bytes that the kernel may hold of what a connection has not sent yet. What is queued behind them can
 /// still be overtaken by what is more urgent.
+#[cfg(target_os = "linux")]
 pub const UNSENT_BYTES: u32 = 128 << 10;
 
 /// How long a side that refused waits for the other one to have read why.
