@@ -48,5 +48,8 @@ async fn no_object_id_leads_into_another_database() {
         }
     }
     assert_eq!(ann.fails("SELECT pg_database_size('other')").await, "42501");
+    let id = owner.ok("SELECT 't'::regclass::oid").await.remove(0);
+    owner.ok("GRANT CONNECT ON DATABASE other TO ann").await;
+    assert!(ann.ok(&format!("SELECT {id}::regclass::text")).await[0].ends_with('t'));
     world.end().await;
 }

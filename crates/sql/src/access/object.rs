@@ -167,6 +167,11 @@ impl Catalog {
     /// Whether the object is within another database than this one. Ids are of the whole cluster and clients can write them,
     /// so what takes one from a client treats such an object as missing.
     pub fn is_elsewhere(&self, oid: ObjectId, database: ObjectId) -> bool {
+        self.other_home(oid, database).is_some()
+    }
+
+    /// The database of such an object.
+    pub fn other_home(&self, oid: ObjectId, database: ObjectId) -> Option<ObjectId> {
         let oid = oid % DERIVED_ID_STEP;
         let home = match (self.object(oid), self.table_of_index(oid)) {
             (Some(object), _) => (object.kind != ObjectKind::Database).then_some(object.database),
@@ -179,7 +184,7 @@ impl Catalog {
                     .or_else(|| Some(self.domain_check(oid)?.0.database)),
             },
         };
-        database != Authority::SYSTEM.database && home.is_some_and(|home| home != database)
+        home.filter(|home| database != Authority::SYSTEM.database && *home != database)
     }
 
     /// Positions and names of the columns of a table or view.

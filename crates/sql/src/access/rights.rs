@@ -92,6 +92,14 @@ impl<'a> Rights<'a> {
         .rights(self.catalog)
     }
 
+    /// With the privileges of another role besides.
+    pub fn with(mut self, role: ObjectId) -> Rights<'a> {
+        let other = self.of(role);
+        self.is_superuser |= other.is_superuser;
+        self.inherited.extend(other.inherited);
+        self
+    }
+
     // ---- roles ------------------------------------------------------------------------------
 
     /// Attributes are not inherited; a superuser has all.

@@ -214,7 +214,7 @@ pub fn show(oid: u32, from: &SqlType, catalog: &Catalog, settings: &ExprSettings
         return NO_OBJECT.into();
     }
     let name = match from {
-        _ if catalog.is_elsewhere(oid, settings.authority.database) => None,
+        _ if is_closed(oid, catalog, settings) => None,
         SqlType::Regclass => relation_name(oid, catalog, settings),
         SqlType::Regtype => catalog
             .listed_type_name(settings, oid)
@@ -245,6 +245,18 @@ pub fn show(oid: u32, from: &SqlType, catalog: &Catalog, settings: &ExprSettings
         _ => None,
     };
     name.unwrap_or_else(|| oid.to_string())
+}
+
+/// Whether the object is in a database to which the role may not connect. Names of other databases are shown, since the rows of a
+/// copy still have the ids of its template.
+fn is_closed(oid: u32, catalog: &Catalog, settings: &ExprSettings) -> bool {
+    let home = catalog.other_home(oid, settings.authority.database);
+    home.is_some_and(|home| {
+        let rights = settings.authority.rights(catalog);
+        rights
+            .require_on(home, crate::access::Privileges::CONNECT)
+            .is_err()
+    })
 }
 
 /// The relation's name, with its schema if the search path does not find it.

@@ -61,10 +61,10 @@ impl<'a> Planner<'a> {
         })
     }
 
-    /// Those that need USAGE on the schemas which the statement names: in a standard body, the owner's.
+    /// Those that need USAGE on the schemas which the statement names: in a standard body, the owner's count too.
     pub(crate) fn author_rights(&self) -> Rights<'a> {
         match self.standard_body() {
-            Some(routine) => self.rights().of(routine.owner),
+            Some(routine) => self.rights().with(routine.owner),
             None => self.rights(),
         }
     }
@@ -106,7 +106,7 @@ impl<'p> Binder<'p> {
         let rights = if is_bound {
             Authority::SYSTEM.rights(planner.catalog)
         } else if let Some(author) = author {
-            planner.rights().of(author)
+            planner.rights().with(author)
         } else {
             self.caller()
         };

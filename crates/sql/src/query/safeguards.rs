@@ -14,21 +14,24 @@ use super::one_input::{OneInput, Passing};
 use crate::walk::Walk;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult};
-use datafusion::common::{JoinType, Result};
+use datafusion::common::{JoinSide, JoinType, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::expressions::{BinaryExpr, CaseExpr, lit};
+use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr::window::{
     PlainAggregateWindowExpr, SlidingAggregateWindowExpr, WindowExpr,
 };
 use datafusion::physical_expr::{
     EquivalenceProperties, PhysicalExpr, ScalarFunctionExpr, conjunction, split_conjunction,
 };
+use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::ensure_requirements::EnsureRequirements;
 use datafusion::physical_optimizer::filter_pushdown::FilterPushdown;
 use datafusion::physical_optimizer::projection_pushdown::ProjectionPushdown;
 use datafusion::physical_plan::filter::{FilterExec, FilterExecBuilder};
+use datafusion::physical_plan::joins::utils::JoinFilter;
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec};
 use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::projection::remove_unnecessary_projections;
@@ -93,10 +96,12 @@ struct KeepBranches;
 
 impl PhysicalOptimizerRule for KeepBranches {
     fn optimize(&self, plan: Step, options: &ConfigOptions) -> Result<Step> {
-        let guards = |term: &Term| Ok(term.downcast_ref::<CaseExpr>().is_some());
         let has_guard = plan.exists(|step| {
             let filter = step.downcast_ref().and_then(NestedLoopJoinExec::filter);
-            filter.map_or(Ok(false), |it| it.expression().exists(guards))
+            filter.map_or(Ok(false), |it| {
+                it.expression()
+                    .exists(|term| Ok(is_divisible_case(term, it)))
+            })
         })?;
         match has_guard {
             true => plan.transform_down(remove_unnecessary_projections).data(),
@@ -111,6 +116,16 @@ impl PhysicalOptimizerRule for KeepBranches {
     fn schema_check(&self) -> bool {
         true
     }
+}
+
+/// Any other CASE moves to its side as a whole.
+fn is_divisible_case(term: &Term, filter: &JoinFilter) -> bool {
+    let reads = |side| {
+        let mut columns = collect_columns(term).into_iter();
+        columns.any(|it| filter.column_indices()[it.index()].side == side)
+    };
+    term.downcast_ref::<CaseExpr>().is_some()
+        && (is_volatile(term) || reads(JoinSide::Left) && reads(JoinSide::Right))
 }
 
 fn guarded(step: Step) -> Result<Transformed<Step>> {
