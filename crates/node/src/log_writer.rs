@@ -86,7 +86,7 @@ use types::{Error, Result, SqlState, StoreId, Timestamp};
 
 /// In a cluster over regions support is asked for so much farther ahead. A standing lease ends with its shard's lease, and has to
 /// outlast its way to another region and the next renewal.
-const SPREAD_SUPPORT_MILLIS: u64 = 500;
+pub(crate) const SPREAD_SUPPORT_MILLIS: u64 = 500;
 
 /// Messages for replicas that are not there yet, kept for one turn: those of a split of a busy store's shards.
 const EARLY_MESSAGES: usize = 256;

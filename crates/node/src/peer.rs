@@ -62,7 +62,9 @@ impl StorePeer {
             .heard(from, sender.sync_millis, sender.wall_millis, own);
         time.heard(from, sender.wall_millis);
         if !time.is_credible(sender.time) {
-            tracing::warn!(store = %from, "the clock of a store is too far ahead; its messages are dropped");
+            if time.is_warning_due() {
+                tracing::warn!(store = %from, "the clock of a store is too far ahead; its messages are dropped");
+            }
             return;
         }
         time.observe(sender.time);

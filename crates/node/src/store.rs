@@ -115,6 +115,17 @@ impl Default for Options {
     }
 }
 
+impl Options {
+    /// For [`NodeClock::with_bounds`]. Each kind of lease must be here, or it outlasts a step of the clock.
+    fn longest_lease_millis(&self) -> u64 {
+        let of_shards = self.liveness.support_millis + log_writer::SPREAD_SUPPORT_MILLIS;
+        // These come in answers to calls, between two heartbeats.
+        let standing = shard::standing::LEASE_MILLIS + self.liveness.heartbeat_millis;
+        let for_reads = self.read_leases.life.as_millis() as u64;
+        of_shards.max(standing).max(for_reads)
+    }
+}
+
 /// See the module. Dropping it stops its loops after what is queued; [`Store::shutdown`] waits.
 pub struct Store {
     pub(crate) identity: Identity,
@@ -176,7 +187,7 @@ impl Store {
         let offset = options.max_clock_offset.as_millis();
         let offset_millis = u64::try_from(offset).unwrap_or(u64::MAX);
         let time = NodeClock::new(Arc::clone(&env.clock), Timestamp::ZERO);
-        let time = Arc::new(time.with_bound(offset_millis));
+        let time = Arc::new(time.with_bounds(offset_millis, options.longest_lease_millis()));
         let begins_at = time.now().max(wakes_at);
         let seconds = begins_at.millis().saturating_sub(time.wall_millis()) / 1000;
         if seconds >= LONG_WAIT_SECONDS {

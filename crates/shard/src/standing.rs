@@ -44,6 +44,6 @@ pub(crate) use grants::Grants;
 pub use grants::Receipts;
 
 /// How long a standing lease lasts at most. A commit waits for this and the bound on clocks when a holder is lost.
-const LEASE_MILLIS: u64 = 800;
+pub const LEASE_MILLIS: u64 = 800;
 /// A commit that has no timestamp so long after it was announced is announced again.
 pub(crate) const ANNOUNCEMENT_MILLIS: u64 = 1_000;

@@ -6,6 +6,7 @@
 
 mod steps;
 
+use crate::shard_server::PROMISE;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use steps::Steps;
@@ -15,6 +16,8 @@ use types::{StoreId, Timestamp};
 /// How far beyond the bound on clocks the timestamp of a call or an answer may lie, in milliseconds. A clock that has observed a
 /// promise is ahead for a moment, and statements must not fail for that.
 const CALL_SLACK_MILLIS: u64 = 2000;
+/// Between two warnings of a peer that is ahead, in milliseconds: each of its messages would give one.
+const WARNING_PAUSE_MILLIS: u64 = 10_000;
 
 /// One per node. See the module.
 pub struct NodeClock {
@@ -23,6 +26,8 @@ pub struct NodeClock {
     /// The highest timestamp given or seen.
     last: AtomicU64,
     catalog_changed: AtomicU64,
+    /// By the monotonic clock.
+    next_warning_millis: AtomicU64,
 }
 
 impl NodeClock {
@@ -30,15 +35,18 @@ impl NodeClock {
     pub fn new(wall: Arc<dyn Clock>, last: Timestamp) -> Self {
         NodeClock {
             wall,
-            steps: Steps::new(u64::MAX),
+            steps: Steps::new(u64::MAX, 0),
             last: AtomicU64::new(last.0),
             catalog_changed: AtomicU64::new(0),
+            next_warning_millis: AtomicU64::new(0),
         }
     }
 
-    /// The clocks of stores differ by at most so much. Without a bound, every step and every peer is followed.
-    pub fn with_bound(mut self, millis: u64) -> Self {
-        self.steps.bound = millis;
+    /// The clocks of stores differ by at most `offset_millis`, and no lease of any kind ends more than `lease_millis` after the last
+    /// [`NodeClock::heard`] before it was granted. Without bounds, every step and every peer is followed.
+    pub fn with_bounds(mut self, offset_millis: u64, lease_millis: u64) -> Self {
+        // A lease may count from a clock that has observed a promise.
+        self.steps = Steps::new(offset_millis, lease_millis + PROMISE.as_millis() as u64);
         self
     }
 
@@ -97,6 +105,13 @@ impl NodeClock {
         time.millis() <= now_millis.saturating_add(self.steps.bound)
     }
 
+    /// Whether to log that a timestamp is not credible. If so, the next warnings are not due.
+    pub fn is_warning_due(&self) -> bool {
+        let (now, next) = (self.monotonic_millis(), &self.next_warning_millis);
+        next.load(Ordering::Relaxed) <= now
+            && next.swap(now + WARNING_PAUSE_MILLIS, Ordering::Relaxed) <= now
+    }
+
     /// Observes the timestamp of a call or an answer. `false`: it is far ahead, and is not observed.
     pub(crate) fn observe_call(&self, seen: Timestamp) -> bool {
         let lowered = seen.minus_millis(CALL_SLACK_MILLIS);
@@ -105,7 +120,7 @@ impl NodeClock {
             lowered.0 <= self.last.load(Ordering::SeqCst) || self.is_credible(lowered);
         if is_credible {
             self.observe(seen);
-        } else {
+        } else if self.is_warning_due() {
             let seconds = seen.millis().saturating_sub(self.wall_millis()) / 1000;
             tracing::warn!(
                 seconds,
@@ -152,8 +167,10 @@ mod tests {
 
     #[test]
     fn follows_no_call_from_the_far_future() {
-        let clock = NodeClock::new(still_env(7_000_000, 0).clock, Timestamp::ZERO).with_bound(500);
+        let clock =
+            NodeClock::new(still_env(7_000_000, 0).clock, Timestamp::ZERO).with_bounds(500, 0);
         assert!(!clock.observe_call(Timestamp::from_millis(60_000)));
+        assert!(!clock.is_warning_due(), "one was just given");
         assert!(clock.observe_call(Timestamp::from_millis(8_000)));
         assert_eq!(clock.peek(), Timestamp::from_millis(8_000));
     }

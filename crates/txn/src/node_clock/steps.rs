@@ -15,25 +15,26 @@ use types::StoreId;
 /// No step is large below this many milliseconds, however low the bound on clocks is: a thread may be held up between its
 /// looks at the two clocks.
 const LEAST_STEP_MILLIS: u64 = 1000;
-/// No lease of any kind reaches further ahead than this many milliseconds.
-const LONGEST_LEASE_MILLIS: u64 = 2000;
 const NO_ORIGIN: i64 = i64::MIN;
 
 /// See the module. All times are in milliseconds.
 pub(super) struct Steps {
     /// By how much clocks may differ.
     pub bound: u64,
+    /// How far a lease may reach beyond the last news of a peer, apart from that bound.
+    longest_lease: u64,
     origin: AtomicI64,
-    /// The wall time at which that was noted.
+    /// The wall time at which a peer was last heard, before any step that does not count.
     noted_at: AtomicU64,
     /// What it would be by each peer's wall clock.
     peers: Mutex<BTreeMap<StoreId, i64>>,
 }
 
 impl Steps {
-    pub fn new(bound: u64) -> Steps {
+    pub fn new(bound: u64, longest_lease: u64) -> Steps {
         Steps {
             bound,
+            longest_lease,
             origin: AtomicI64::new(NO_ORIGIN),
             noted_at: AtomicU64::new(0),
             peers: Mutex::default(),
@@ -56,7 +57,7 @@ impl Steps {
     /// The time by which a lease that this store holds is over.
     pub fn lease_time(&self, wall: u64, monotonic: impl FnOnce() -> u64) -> u64 {
         let noted_at = self.noted_at.load(Ordering::Relaxed);
-        let earlier_leases_end = (noted_at + LONGEST_LEASE_MILLIS).saturating_add(self.bound);
+        let earlier_leases_end = (noted_at + self.longest_lease).saturating_add(self.bound);
         self.time(wall, monotonic).max(wall.min(earlier_leases_end))
     }
 
@@ -68,8 +69,11 @@ impl Steps {
         peers.insert(peer, origin_by(theirs));
         let agreeing = peers.values().filter(|it| it.abs_diff(own) <= self.bound);
         if 2 * (1 + agreeing.count()) > 1 + peers.len() {
-            self.noted_at.store(wall, Ordering::Relaxed);
             self.origin.store(own, Ordering::Relaxed);
+        }
+        // Also without a majority: messages that are late seem to come from clocks that are behind, and extend leases all the same.
+        if self.time(wall, || monotonic) == wall {
+            self.noted_at.store(wall, Ordering::Relaxed);
         }
     }
 
@@ -84,7 +88,7 @@ mod tests {
 
     #[test]
     fn a_step_forward_ends_the_leases_from_before_it_and_no_later_ones() {
-        let steps = Steps::new(500);
+        let steps = Steps::new(500, 2000);
         steps.heard(StoreId(2), 10_000, 10_000, 0);
         assert_eq!(steps.lease_time(10_100, || 100), 10_100);
         assert_eq!(steps.lease_time(90_100, || 100), 12_500);
@@ -92,10 +96,19 @@ mod tests {
     }
 
     #[test]
+    fn a_step_forward_ends_long_leases_that_late_messages_have_extended() {
+        let steps = Steps::new(500, 6000);
+        steps.heard(StoreId(2), 10_000, 10_000, 0);
+        steps.heard(StoreId(2), 19_400, 20_000, 10_000);
+        steps.heard(StoreId(2), 20_100, 90_100, 10_100);
+        assert_eq!(steps.lease_time(90_100, || 10_100), 26_500);
+    }
+
+    #[test]
     fn a_large_step_needs_a_majority() {
         const NOON: u64 = 1_000_000;
         for stepped in [NOON - 60_000, NOON + 60_000] {
-            let steps = Steps::new(500);
+            let steps = Steps::new(500, 2000);
             assert_eq!(steps.time(stepped, || 0), stepped, "a single store");
             for peer in 2..=5 {
                 steps.heard(StoreId(peer), NOON, NOON, 0);
