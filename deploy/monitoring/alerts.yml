@@ -111,6 +111,11 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The newest good backup is {{ $value | humanizeDuration }} old."
+      - alert: PhantomDBPanics
+        expr: increase(phantomdb_panics_total[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A bug has ended a session or a task of {{ $labels.instance }}. Look for `panicked` in its log."
       - alert: PhantomDBCertificateExpiresSoon
         # In its last 30 days, but not before the last quarter of its life.
         expr: phantomdb_certificate_expiry_timestamp_seconds - time() < clamp_max((phantomdb_certificate_expiry_timestamp_seconds - phantomdb_certificate_start_timestamp_seconds) / 4, 30 * 86400)

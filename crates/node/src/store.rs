@@ -295,13 +295,12 @@ impl Store {
         });
         let gateway = open_gateway(&env, &shards, &impatient, &options);
         let last = Arc::new(Last(Arc::clone(&registry)));
-        env.spawn.spawn("unfinished", {
-            let (shards, gateway) = (Arc::clone(&shards), Arc::clone(&gateway));
-            let (registry, last) = (Arc::clone(&registry), Arc::clone(&last));
-            Box::pin(async move {
-                unfinished::run(shards, gateway, registry).await;
-                drop(last);
-            })
+        let spawn = &env.spawn;
+        // `last` stands last in the parts of a loop, so that it is dropped after all that keeps the engine open.
+        let parts = (Arc::clone(&shards), Arc::clone(&gateway), Arc::clone(&last));
+        spawn.keep_running("unfinished", parts, |(shards, gateway, last)| async move {
+            unfinished::run(shards, gateway, Arc::clone(&last.0)).await;
+            drop(last);
         });
         let own: Arc<dyn Shards> = Arc::clone(&gateway) as Arc<dyn Shards>;
         let manager = Arc::new(Manager::new(manager::Parts {
@@ -346,13 +345,11 @@ impl Store {
                 drop(last);
             })
         });
-        env.spawn.spawn("gc", {
-            let collector = Arc::clone(&collector);
-            Box::pin(async move {
-                collector.run(collector.registry.inbox.ended()).await;
-                drop(collector);
-                drop(last);
-            })
+        let parts = (Arc::clone(&collector), last);
+        spawn.keep_running("gc", parts, |(collector, last)| async move {
+            collector.run(collector.registry.inbox.ended()).await;
+            drop(collector);
+            drop(last);
         });
         Ok(Arc::new(Store {
             identity,
@@ -410,23 +407,19 @@ impl Store {
     /// The answer is `false` if the node was removed from the cluster for good and must stop.
     pub fn take_part(&self, addresses: Addresses) -> impl Future<Output = bool> + use<> {
         self.gateway.start();
-        let manager = Arc::clone(&self.manager);
-        self.env
-            .spawn
-            .spawn("cluster-manager", Box::pin(Arc::clone(&manager).run()));
-        let scaling = Arc::clone(&manager).scale();
-        self.env.spawn.spawn("scaling", Box::pin(scaling));
-        let checks = Arc::clone(&manager).check_now_and_then();
-        self.env.spawn.spawn("copies-check", Box::pin(checks));
-        let merges = Arc::clone(&manager).thaw_abandoned();
-        self.env.spawn.spawn("merges", Box::pin(merges));
-        let released = Arc::clone(&manager).merge_released();
-        self.env.spawn.spawn("small-shards", Box::pin(released));
-        let sizes = Arc::clone(&manager).split_large_shards();
-        self.env.spawn.spawn("shard-sizes", Box::pin(sizes));
-        let version = Arc::clone(&manager).follow_cluster_version();
-        self.env.spawn.spawn("cluster-version", Box::pin(version));
-        manager.register(addresses)
+        let (spawn, manager) = (&self.env.spawn, || Arc::clone(&self.manager));
+        spawn.keep_running("cluster-manager", manager(), Manager::run);
+        spawn.keep_running("scaling", manager(), Manager::scale);
+        spawn.keep_running("copies-check", manager(), Manager::check_now_and_then);
+        spawn.keep_running("merges", manager(), Manager::thaw_abandoned);
+        spawn.keep_running("small-shards", manager(), Manager::merge_released);
+        spawn.keep_running("shard-sizes", manager(), Manager::split_large_shards);
+        spawn.keep_running(
+            "cluster-version",
+            manager(),
+            Manager::follow_cluster_version,
+        );
+        manager().register(addresses)
     }
 
     /// How the cluster stands, asked now.

@@ -13,6 +13,7 @@ use crate::discovery::lan::{Announcement, Lan};
 use crate::discovery::{Outcome, Search, World, address};
 use crate::metrics::NodeMetrics;
 use crate::node_list::{self, NodeEntry, NodeList, NodeState};
+use crate::panics::vital;
 use crate::rpc::{Identity, RpcServer, RpcTransport, Setup, Stray};
 use crate::start::StartError;
 use bytes::{Buf, Bytes};
@@ -90,7 +91,7 @@ impl ClusterNode {
         let (store, directory) = (Arc::downgrade(&self.store), Arc::clone(&self.directory));
         let (mut facts, mut intent) = (self.facts.clone(), self.store.intent());
         let metrics = NodeMetrics::default();
-        tokio::spawn(async move {
+        tokio::spawn(vital("facts", async move {
             let mut report = node::manager::Report::default();
             for round in 0usize.. {
                 let (Some(store), Some(instance)) = (store.upgrade(), instance.upgrade()) else {
@@ -124,7 +125,7 @@ impl ClusterNode {
                     },
                 }
             }
-        });
+        }));
     }
 }
 
@@ -192,12 +193,13 @@ pub async fn open(
     let cluster_version = setup.cluster_version.clone();
     let transport = RpcTransport::new(setup);
     let ears = Arc::new(Ears::default());
-    tokio::spawn(RpcServer::serve(
+    let serving = RpcServer::serve(
         listening.rpc,
         Arc::clone(&transport),
         Arc::clone(&ears) as Arc<dyn Peer>,
         stop,
-    ));
+    );
+    tokio::spawn(vital("rpc", serving));
     let peers = Arc::clone(&transport);
     let transport = transport as Arc<dyn Transport>;
 

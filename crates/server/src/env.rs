@@ -1,7 +1,7 @@
 //! The real world: wall and monotonic clock, the operating system's randomness, tokio's tasks.
 
 use crate::compute::{self, Compute};
-use crate::{lone_session, shared_loop};
+use crate::{lone_session, panics, shared_loop};
 use admission::Meter;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
@@ -21,19 +21,25 @@ pub fn real() -> Env {
 
 /// The environment of a real node. Call within its first runtime.
 pub fn with_compute(compute: Compute) -> Env {
-    let runtime = tokio::runtime::Handle::current();
     Env {
         clock: Arc::new(RealClock {
             start_nanos: uptime_nanos(),
-            runtime: runtime.clone(),
+            runtime: tokio::runtime::Handle::current(),
         }),
         rng: Arc::new(RealRng::default()),
-        spawn: Arc::new(TokioSpawn {
-            meter: Mutex::new(Meter::new(runtime.metrics().num_workers())),
-            start: Instant::now(),
-            runtime,
-            compute,
-        }),
+        spawn: Arc::new(TokioSpawn::new(compute)),
+    }
+}
+
+/// The same world for the node's store, whose tasks are [`panics::vital`].
+pub(crate) fn of_store(env: &Env, compute: Compute) -> Env {
+    let spawn = Arc::new(TokioSpawn {
+        is_vital: true,
+        ..TokioSpawn::new(compute)
+    });
+    Env {
+        spawn,
+        ..env.clone()
     }
 }
 
@@ -118,15 +124,37 @@ struct TokioSpawn {
     meter: Mutex<Meter>,
     /// Of the meter's time.
     start: Instant,
+    is_vital: bool,
+}
+
+impl TokioSpawn {
+    fn new(compute: Compute) -> Self {
+        let runtime = tokio::runtime::Handle::current();
+        TokioSpawn {
+            meter: Mutex::new(Meter::new(runtime.metrics().num_workers())),
+            start: Instant::now(),
+            runtime,
+            compute,
+            is_vital: false,
+        }
+    }
 }
 
 impl Spawn for TokioSpawn {
     fn spawn(&self, name: &'static str, task: BoxFuture<()>) {
         tracing::debug!(task = name, "spawned");
-        self.runtime.spawn(task);
+        match self.is_vital {
+            true => self.runtime.spawn(panics::vital(name, task)),
+            false => self.runtime.spawn(task),
+        };
+    }
+
+    fn spawn_loop(&self, name: &'static str, start: Box<dyn Fn() -> BoxFuture<()> + Send>) {
+        self.spawn(name, Box::pin(panics::restarting(name, start)));
     }
 
     fn spawn_thread(&self, name: &'static str, task: BoxFuture<()>) {
+        let task = Box::pin(panics::vital(name, task));
         let may_lend = || lone_session::is_running() && !compute::is_away();
         if let Err(error) = shared_loop::spawn(name, task, &self.runtime, may_lend) {
             // The task is lost with its thread; a node that can't start it must not go on.

@@ -33,6 +33,7 @@ pub mod node_list;
 mod open_files;
 pub mod operate;
 pub mod otlp;
+mod panics;
 pub mod phase;
 pub mod proxy;
 pub mod reference;

@@ -61,7 +61,9 @@ pub fn install(filter: &str, output: &LogOutput) -> Result<(), String> {
         Some(LogFormat::Json) => lines.json().flatten_event(true).try_init(),
         Some(LogFormat::Text) | None => lines.try_init(),
     };
-    installed.map_err(|error| error.to_string())
+    installed.map_err(|error| error.to_string())?;
+    crate::panics::log_all();
+    Ok(())
 }
 
 /// From now on SIGHUP opens the log file again, for its rotation. Without such a file it does nothing: as in PostgreSQL, it does not

@@ -265,6 +265,7 @@ impl NodeMetrics {
 }
 
 pub(crate) const LOST_LINES: &str = "phantomdb_log_lines_lost_total";
+pub(crate) const PANICS: &str = "phantomdb_panics_total";
 
 /// What the operating system knows of this process, read when metrics are asked for.
 pub struct ProcessMetrics {
@@ -286,6 +287,8 @@ impl ProcessMetrics {
             "Lines that were not logged because stderr was not being read"
         );
         counter!(LOST_LINES).increment(0);
+        describe_counter!(PANICS, "Bugs that have ended a session or a task");
+        counter!(PANICS).increment(0);
         ProcessMetrics {
             started,
             uptime: gauge!("process_uptime_seconds"),

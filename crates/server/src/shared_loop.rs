@@ -11,7 +11,7 @@
 //! tasks up for two [`WATCH_PAUSE`]s at most: the task's own thread watches, and wakes another worker, which then reads the sockets.
 //! Only the task that the polls have woken last, usually the lone session, waits for their end.
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use std::cell::Cell;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Wake, Waker};
@@ -26,6 +26,9 @@ const LENT_POLLS: usize = 3;
 /// Between two looks at a worker that polls: long beside a sync of a fast disk, and short beside a client's patience.
 const WATCH_PAUSE: Duration = Duration::from_millis(5);
 
+/// Whether the process is about to end. Held for reading during each poll.
+static IS_HALTED: RwLock<bool> = RwLock::new(false);
+
 thread_local! {
     static IS_LENT: Cell<bool> = const { Cell::new(false) };
 }
@@ -33,6 +36,14 @@ thread_local! {
 /// Whether this is a worker that polls such a task.
 pub fn is_lent() -> bool {
     IS_LENT.get()
+}
+
+/// Waits for the polls that are under way, and allows no more. For the end of the runtime: these threads outlive it, and its timers
+/// panic if they are polled then.
+pub fn halt_all(patience: Duration) {
+    if let Some(mut is_halted) = IS_HALTED.try_write_for(patience) {
+        *is_halted = true;
+    }
 }
 
 /// Runs `task` to its end. `may_lend` is asked on the thread that wakes it, and must be false outside of the runtime's tasks.
@@ -132,8 +143,9 @@ impl SharedLoop {
 
     /// Polls the task if it is woken and no other thread has it. `true`: it is woken again, and that is the caller's business.
     fn poll(self: &Arc<Self>) -> bool {
+        let is_halted = IS_HALTED.read();
         let mut state = self.state.lock();
-        let is_woken = state.is_woken;
+        let is_woken = state.is_woken && !*is_halted;
         let Some(mut task) = state.task.take_if(|_| is_woken) else {
             return false;
         };

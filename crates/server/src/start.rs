@@ -6,6 +6,7 @@
 //!                 ─► store synced ─► exit 0
 //! SIGHUP ─► the log file is opened again
 //! store failed (a disk that lies or breaks) ─► the same, with the reason and exit 1
+//! a vital task panics (`panics`) ─► exit 1 at once
 //! ```
 
 use crate::cluster::{self, ClusterNode, Doubtful, Listening};
@@ -19,6 +20,7 @@ use crate::listener::{self, Listener, SocketFile, socket_path};
 use crate::metrics::{self, BackupMetrics, ProcessMetrics, WireMetrics};
 use crate::open_files::{self, Shares};
 use crate::otlp::{self, Exporter};
+use crate::panics::{self, vital};
 use crate::phase::{self, Phase};
 use crate::rpc::RpcTls;
 use crate::tls::{Expiries, Tls, TlsError};
@@ -79,6 +81,10 @@ pub enum StartError {
     Exposed(String),
     #[error("the node stops because its store failed: {}", with_hint(.0))]
     StoreFailed(types::Error),
+    #[error(
+        "the node stops because of a bug in its task \"{0}\".\nHint: start it again, and report the panic in its log."
+    )]
+    Panicked(&'static str),
     #[error("TLS between nodes: {0}")]
     RpcTls(#[from] crate::rpc::tls::RpcTlsError),
     #[error("{0}")]
@@ -116,7 +122,14 @@ pub fn run(mut config: Config) -> Result<(), StartError> {
     });
     // On a worker, since the main thread's stack is not ours to size.
     let node = runtime.spawn(run_node(config, compute));
-    let result = runtime.block_on(node);
+    let result = runtime.block_on(async {
+        tokio::select! {
+            biased;
+            task = panics::lost_task() => Ok(Err(StartError::Panicked(task))),
+            ended = node => ended,
+        }
+    });
+    crate::shared_loop::halt_all(LEFTOVERS_TIMEOUT);
     computing.shutdown_background();
     runtime.shutdown_timeout(LEFTOVERS_TIMEOUT);
     match result {
@@ -221,10 +234,13 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
     let (drain, draining) = watch::channel(false);
     let (phase, phases) = watch::channel(Phase::Serving);
     let phase = Arc::new(phase);
-    tokio::spawn(follow_intent(store.intent(), Arc::clone(&phase)));
+    tokio::spawn(vital(
+        "intent",
+        follow_intent(store.intent(), Arc::clone(&phase)),
+    ));
     node.tell_facts(Arc::downgrade(&instance));
     let usage = crate::usage::measure(Arc::downgrade(&store), config.data.clone());
-    tokio::spawn(usage);
+    tokio::spawn(vital("usage", usage));
     if let Some(actuator) = actuator {
         store.scale_with(actuator);
     }
@@ -242,10 +258,16 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
             stats: None,
             console: Some((Arc::clone(&server), compute.clone())),
         };
-        tokio::spawn(http::serve(listener, pages, draining.clone()))
+        tokio::spawn(vital(
+            "http",
+            http::serve(listener, pages, draining.clone()),
+        ))
     });
-    let sql = tokio::spawn(listener::serve(sql_listener, server, phases, compute));
-    let registered = tokio::spawn(store.take_part(node.addresses.clone()));
+    let sql = tokio::spawn(vital(
+        "sql",
+        listener::serve(sql_listener, server, phases, compute),
+    ));
+    let registered = tokio::spawn(vital("membership", store.take_part(node.addresses.clone())));
     announce(sql_addr, http_addr);
 
     let failed = tokio::select! {
@@ -398,7 +420,8 @@ async fn open(
         has_tls: config.tls.is_some(),
         socket_folder: (config.socket_dir.as_ref()).map(|it| it.display().to_string()),
     };
-    let node = cluster::open(config, engine, &env, listening, stop).await?;
+    let of_store = crate::env::of_store(&env, compute.clone());
+    let node = cluster::open(config, engine, &of_store, listening, stop).await?;
     let options = InstanceOptions {
         query_memory_bytes: config.query_memory_bytes(),
         column_cache_bytes: config.column_cache_bytes(),

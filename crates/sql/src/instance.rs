@@ -1,5 +1,7 @@
 //! One node's SQL side: what all its sessions share.
 
+mod rounds;
+
 use crate::access::{Privileges, denied};
 use crate::admission::Gate;
 use crate::catalog::descriptor::{Database, ObjectId, Role};
@@ -465,11 +467,17 @@ impl Instance {
         if self.cleanups.fetch_add(1, Ordering::AcqRel) > 0 {
             return;
         }
-        let coordinator = self.coordinator.clone();
-        let Env { clock, spawn, .. } = self.env.clone();
-        let cleanups = Arc::clone(&self.cleanups);
-        let cluster = Arc::clone(&self.cluster_actions);
-        let task = async move {
+        let parts = (
+            self.coordinator.clone(),
+            self.env.clone(),
+            Arc::downgrade(&self.cleanups),
+            Arc::clone(&self.cluster_actions),
+        );
+        (self.env.spawn).keep_running("cleanup", parts, |parts| async move {
+            let (coordinator, Env { clock, spawn, .. }, cleanups, cluster) = parts;
+            let Some(cleanups) = cleanups.upgrade() else {
+                return;
+            };
             let began_nanos = clock.monotonic_nanos();
             let mut position = cleanup::Position::default();
             let mut seen = cleanups.load(Ordering::Acquire);
@@ -512,19 +520,13 @@ impl Instance {
                     }
                 }
             }
-        };
-        self.env.spawn.spawn("cleanup", Box::pin(task));
+        });
     }
 
     /// Frees dropped sequences. The system shard's lease holder also takes over from cleaners that have failed or died.
     fn watch_dropped(self: &Arc<Self>) {
-        let (weak, clock) = (Arc::downgrade(self), Arc::clone(&self.env.clock));
-        let task = async move {
-            loop {
-                clock.sleep_about(LEFTOVERS_EVERY).await;
-                let Some(instance) = weak.upgrade() else {
-                    return;
-                };
+        self.every(LEFTOVERS_EVERY, "leftovers", |instance, _: &mut ()| {
+            Box::pin(async move {
                 instance
                     .sequences
                     .forget_dropped(&instance.catalog.current());
@@ -532,8 +534,7 @@ impl Instance {
                 if !shards.is_elsewhere(&store::dropped_spans().start) {
                     instance.after_definition();
                 }
-            }
-        };
-        self.env.spawn.spawn("leftovers", Box::pin(task));
+            })
+        });
     }
 }

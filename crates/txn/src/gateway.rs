@@ -111,10 +111,8 @@ impl Gateway {
     /// neither.
     pub fn start(&self) {
         let spawn = &self.shared.env.spawn;
-        let roll_calls = roll_call::run(Arc::downgrade(&self.shared));
-        spawn.spawn("roll-call", Box::pin(roll_calls));
-        let deadlocks = deadlocks::run(Arc::downgrade(&self.shared));
-        spawn.spawn("deadlocks", Box::pin(deadlocks));
+        spawn.keep_running("roll-call", Arc::downgrade(&self.shared), roll_call::run);
+        spawn.keep_running("deadlocks", Arc::downgrade(&self.shared), deadlocks::run);
     }
 
     /// There is a new connection to a store. It may keep locks for this node's last process, if that was replaced too soon to

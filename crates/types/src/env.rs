@@ -34,8 +34,14 @@ pub trait Rng: Send + Sync {
 }
 
 pub trait Spawn: Send + Sync {
-    /// Runs `task` to its end beside the others.
+    /// Runs `task` to its end beside the others. If a task of a store panics, the host stops the node.
     fn spawn(&self, name: &'static str, task: BoxFuture<()>);
+
+    /// The same for a loop that can begin again at any point: if it panics, a real host calls `start` again after a pause. The
+    /// simulator fails instead.
+    fn spawn_loop(&self, name: &'static str, start: Box<dyn Fn() -> BoxFuture<()> + Send>) {
+        self.spawn(name, start());
+    }
 
     /// Runs `task` to its end where it may block (a disk sync) without holding others up: on a thread of its own, or on one that
     /// has nothing else to do. A host of one thread runs it beside the others.
@@ -72,6 +78,17 @@ pub trait Spawn: Send + Sync {
     /// From 0, while other work leaves the processor room for background work, to 1, when it leaves none.
     fn pressure(&self) -> f64 {
         0.0
+    }
+}
+
+impl dyn Spawn {
+    /// [`Spawn::spawn_loop`] of a function, which gets a copy of `parts` at each start.
+    pub fn keep_running<P, F>(&self, name: &'static str, parts: P, run: fn(P) -> F)
+    where
+        P: Clone + Send + 'static,
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.spawn_loop(name, Box::new(move || Box::pin(run(parts.clone()))));
     }
 }
 

@@ -42,8 +42,11 @@ impl GossipDirectory {
             rng: Arc::clone(&env.rng),
             kind,
         });
-        let (weak, clock) = (Arc::downgrade(&directory), Arc::clone(&env.clock));
-        let ticking = async move {
+        let (spawn, parts) = (
+            &env.spawn,
+            (Arc::downgrade(&directory), Arc::clone(&env.clock)),
+        );
+        spawn.keep_running("gossip", parts, |(weak, clock)| async move {
             loop {
                 clock.sleep_about(TICK).await;
                 let Some(directory) = Weak::upgrade(&weak) else {
@@ -51,8 +54,7 @@ impl GossipDirectory {
                 };
                 directory.tick();
             }
-        };
-        env.spawn.spawn("gossip", Box::pin(ticking));
+        });
         directory
     }
 

@@ -108,6 +108,7 @@ impl Transport for RpcTransport {
         let link = Arc::new(Link::new(peer, address, self.setup.limits));
         links.insert(peer, Arc::clone(&link));
         let running = link.run(Arc::clone(&self.setup), Arc::clone(&self.presence));
+        let running = crate::panics::vital("link", running);
         self.tasks.lock().spawn_on(running, &self.runtime);
     }
 }

@@ -159,7 +159,7 @@ async fn converse<S: Transport>(
             io.output.error(Severity::Fatal, &error);
         }
         Err(panic) => {
-            let what = panic_text(&*panic);
+            let what = crate::panics::text(&*panic);
             tracing::error!(panic = what, "a session ended by a bug");
             io.output.discard_open();
             let error = Error::internal(format!("internal error: {what}"))
@@ -168,14 +168,6 @@ async fn converse<S: Transport>(
         }
     }
     io.close().await;
-}
-
-fn panic_text(panic: &(dyn std::any::Any + Send)) -> &str {
-    panic
-        .downcast_ref::<String>()
-        .map(String::as_str)
-        .or_else(|| panic.downcast_ref::<&str>().copied())
-        .unwrap_or("unknown")
 }
 
 async fn refuse<S: Transport>(io: &mut Io<S>, error: &Error) {

@@ -55,7 +55,7 @@ pub(crate) async fn work(weak: &Weak<Instance>, mut job: Job, canceled: &CancelT
         };
         let done = {
             let step = Box::pin(worker.step(&instance, &mut job, failure.as_ref()));
-            match select(step, pin!(interrupted())).await {
+            match select(jobs::contained(step), pin!(interrupted())).await {
                 Either::Left((done, _)) => done,
                 Either::Right(_) => continue,
             }

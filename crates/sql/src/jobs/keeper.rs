@@ -6,9 +6,11 @@ use crate::catalog::descriptor::ObjectId;
 use crate::catalog::store;
 use crate::instance::Instance;
 use crate::session::worker;
+use futures::FutureExt;
 use futures::future::select;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -43,24 +45,25 @@ struct Seen {
     since_nanos: u64,
 }
 
+/// A step that panics fails its job, which is then undone. Otherwise the job would stay with an owner that does nothing.
+pub(crate) fn contained<T, F: Future<Output = Result<T>>>(
+    step: F,
+) -> impl Future<Output = Result<T>> {
+    let bug = || Error::internal("a step of the job has panicked").hint("See the node's log.");
+    let ended = AssertUnwindSafe(step).catch_unwind();
+    ended.map(move |ended| ended.unwrap_or_else(|_| Err(bug())))
+}
+
 impl Instance {
     /// Looks after all jobs as long as the instance lives.
     pub(crate) fn watch_jobs(self: &Arc<Self>) {
-        let weak = Arc::downgrade(self);
-        let clock = Arc::clone(&self.env.clock);
-        let task = async move {
-            let mut seen = BTreeMap::new();
-            loop {
-                clock.sleep(BEAT_EVERY).await;
-                let Some(instance) = weak.upgrade() else {
-                    return;
-                };
-                if let Err(error) = instance.look_after_jobs(&mut seen).await {
+        self.every(BEAT_EVERY, "jobs", |instance, seen| {
+            Box::pin(async move {
+                if let Err(error) = instance.look_after_jobs(seen).await {
                     tracing::debug!("jobs are not looked after: {error}");
                 }
-            }
-        };
-        self.env.spawn.spawn("jobs", Box::pin(task));
+            })
+        });
     }
 
     async fn look_after_jobs(self: &Arc<Self>, seen: &mut BTreeMap<ObjectId, Seen>) -> Result<()> {

@@ -38,7 +38,7 @@ mod views;
 pub mod work;
 
 pub use keeper::Jobs;
-pub(crate) use keeper::canceled;
+pub(crate) use keeper::{canceled, contained};
 pub use views::{rows_of, tables};
 
 use crate::catalog::descriptor::ObjectId;

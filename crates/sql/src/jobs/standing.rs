@@ -31,17 +31,9 @@ struct Owned(Weak<Instance>, ObjectId);
 impl Instance {
     /// Takes the standing jobs whose leases come here, as long as the instance lives.
     pub(crate) fn watch_standing_jobs(self: &Arc<Self>) {
-        let (weak, clock) = (Arc::downgrade(self), Arc::clone(&self.env.clock));
-        let task = async move {
-            loop {
-                clock.sleep_about(LOOK_EVERY).await;
-                match weak.upgrade() {
-                    Some(instance) => instance.take_standing_jobs(),
-                    None => return,
-                }
-            }
-        };
-        self.env.spawn.spawn("standing-jobs", Box::pin(task));
+        self.every(LOOK_EVERY, "standing-jobs", |instance, _: &mut ()| {
+            Box::pin(async move { instance.take_standing_jobs() })
+        });
     }
 
     /// Makes them, unless they are there. Until then they cost nothing.

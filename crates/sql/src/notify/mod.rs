@@ -92,8 +92,8 @@ impl Hub {
         let mut cursor = self.cursor.lock().await;
         let upto = self.read(cursor.unwrap_or(Timestamp::MAX)).await?;
         if cursor.is_none() {
-            let follow = Arc::clone(self).follow();
-            self.env.spawn.spawn("notifications", Box::pin(follow));
+            let spawn = &self.env.spawn;
+            spawn.keep_running("notifications", Arc::clone(self), Hub::follow);
         }
         *cursor = (*cursor).max(Some(upto));
         let mut listeners = self.listeners.lock();

@@ -97,18 +97,12 @@ impl Instance {
 
     /// Checks them as long as the instance lives.
     pub(super) fn watch_advisory_locks(self: &Arc<Self>) {
-        let (weak, clock) = (Arc::downgrade(self), Arc::clone(&self.env.clock));
-        let task = async move {
-            loop {
-                clock.sleep_about(CHECK_INTERVAL).await;
-                let Some(instance) = weak.upgrade() else {
-                    return;
-                };
+        self.every(CHECK_INTERVAL, "advisory-locks", |instance, _: &mut ()| {
+            Box::pin(async move {
                 if instance.has_peers() {
                     instance.reclaim_locks().await;
                 }
-            }
-        };
-        self.env.spawn.spawn("advisory-locks", Box::pin(task));
+            })
+        });
     }
 }

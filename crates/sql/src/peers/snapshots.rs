@@ -42,18 +42,12 @@ impl ForeignSnapshots {
 impl Instance {
     /// Starts the rounds, which last as long as the instance.
     pub(super) fn tell_of_snapshots(self: &Arc<Self>) {
-        let (weak, clock) = (Arc::downgrade(self), Arc::clone(&self.env.clock));
-        let rounds = async move {
-            loop {
-                clock.sleep_about(ROUND).await;
-                let Some(instance) = weak.upgrade() else {
-                    return;
-                };
+        self.every(ROUND, "snapshots", |instance, _: &mut ()| {
+            Box::pin(async move {
                 instance.hold_foreign_snapshots(None);
                 instance.tell_oldest_snapshot();
-            }
-        };
-        self.env.spawn.spawn("snapshots", Box::pin(rounds));
+            })
+        });
     }
 
     /// `body`: the sender's number and its timestamp, eight bytes each.

@@ -13,7 +13,7 @@ use replication::protocol::{Dialer, OPEN_AGAIN};
 use replication::stream::{Phase, Pump, Report};
 use std::collections::BTreeMap;
 use std::pin::pin;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 use txn::kv::WaitPolicy;
 use txn::{Isolation, ReadScope};
@@ -46,9 +46,12 @@ impl Instance {
     /// From now on it takes part in running streams to other clusters, which it reaches by `dialer`. Only the first call counts.
     pub fn run_streams_with(self: &Arc<Self>, dialer: Arc<dyn Dialer>) {
         if self.dialer.set(dialer).is_ok() {
-            let (weak, spawn) = (Arc::downgrade(self), &self.env.spawn);
-            spawn.spawn("streams", Box::pin(keep(Weak::clone(&weak))));
-            spawn.spawn("tombstones", Box::pin(sweep::run(weak)));
+            self.every(LOOK_EVERY, "streams", |instance, running| {
+                Box::pin(keep(instance, running))
+            });
+            self.every(sweep::LOOK_EVERY, "tombstones", |instance, sweeps| {
+                Box::pin(sweep::round(instance, sweeps))
+            });
         }
     }
 
@@ -69,17 +72,11 @@ impl Instance {
     }
 }
 
-async fn keep(weak: Weak<Instance>) {
-    let mut running = BTreeMap::new();
-    while let Some(instance) = weak.upgrade() {
-        if !instance.keeps_streams() {
-            running.clear();
-        } else if let Err(error) = look(&instance, &mut running).await {
-            tracing::debug!("streams are not looked after: {error}");
-        }
-        let rest = instance.env.clock.sleep_about(LOOK_EVERY);
-        drop(instance);
-        rest.await;
+async fn keep(instance: &Arc<Instance>, running: &mut BTreeMap<(u64, Way), Running>) {
+    if !instance.keeps_streams() {
+        running.clear();
+    } else if let Err(error) = look(instance, running).await {
+        tracing::debug!("streams are not looked after: {error}");
     }
 }
 
@@ -117,11 +114,10 @@ fn start(instance: &Arc<Instance>, stream: Stream, way: Way) -> Running {
         report: Mutex::default(),
     };
     let stop = CancelToken::default();
-    let stopped = stop.clone();
-    let task = async move {
-        select(pin!(stopped.canceled()), pin!(runner.run())).await;
-    };
-    instance.env.spawn.spawn("stream", Box::pin(task));
+    let (spawn, parts) = (&instance.env.spawn, (Arc::new(runner), stop.clone()));
+    spawn.keep_running("stream", parts, |(runner, stop)| async move {
+        select(pin!(stop.canceled()), pin!(runner.run())).await;
+    });
     Running { stream, stop }
 }
 

@@ -10,14 +10,14 @@ use futures::TryStreamExt;
 use replication::conflict::Status;
 use replication::{Conflict, State};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 use txn::Isolation;
 use txn::kv::{LockMode, WaitPolicy};
 use types::Result;
 
 /// How often tables are looked for that are due.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+pub(super) const LOOK_EVERY: Duration = Duration::from_secs(10);
 /// A table is swept so many times within its retention.
 const SWEEPS_PER_RETENTION: u64 = 8;
 /// But at least every six hours, so that a node which is restarted daily gets to it.
@@ -25,33 +25,34 @@ const MAX_PERIOD_MICROS: u64 = 6 * 3600 * 1_000_000;
 /// After each page: nothing waits for a sweep.
 const PAGE_REST: Duration = Duration::from_millis(10);
 
-/// As long as the instance lives.
-pub(super) async fn run(weak: Weak<Instance>) {
-    // By table: when it was swept here, or first seen, in monotonic nanoseconds.
-    let mut swept: BTreeMap<ObjectId, u64> = BTreeMap::new();
-    let mut known: Option<(u64, Vec<States>)> = None;
-    while let Some(instance) = weak.upgrade() {
-        if instance.keeps_streams() {
-            let version = instance.catalog.version();
-            known.take_if(|(own, _)| *own != version);
-            let (_, tables) =
-                known.get_or_insert_with(|| (version, tables(&instance.catalog.current())));
-            swept.retain(|oid, _| tables.iter().any(|it| it.table.oid == *oid));
-            for states in &*tables {
-                let now_nanos = instance.env.clock.monotonic_nanos();
-                let last_nanos = swept.entry(states.table.oid).or_insert(now_nanos);
-                let period_micros = states.replicated().retention_micros / SWEEPS_PER_RETENTION;
-                if (now_nanos - *last_nanos) / 1000 >= period_micros.min(MAX_PERIOD_MICROS) {
-                    *last_nanos = now_nanos;
-                    if let Err(error) = sweep(&instance, states).await {
-                        tracing::debug!("table {} is swept later: {error}", states.table.name);
-                    }
-                }
+/// What one round leaves for the next.
+#[derive(Default)]
+pub(super) struct Sweeps {
+    /// By table: when it was swept here, or first seen, in monotonic nanoseconds.
+    swept: BTreeMap<ObjectId, u64>,
+    /// The tables, and the catalog's version that has them.
+    known: Option<(u64, Vec<States>)>,
+}
+
+/// Sweeps the tables that are due.
+pub(super) async fn round(instance: &Arc<Instance>, Sweeps { swept, known }: &mut Sweeps) {
+    if !instance.keeps_streams() {
+        return;
+    }
+    let version = instance.catalog.version();
+    known.take_if(|(own, _)| *own != version);
+    let (_, tables) = known.get_or_insert_with(|| (version, tables(&instance.catalog.current())));
+    swept.retain(|oid, _| tables.iter().any(|it| it.table.oid == *oid));
+    for states in &*tables {
+        let now_nanos = instance.env.clock.monotonic_nanos();
+        let last_nanos = swept.entry(states.table.oid).or_insert(now_nanos);
+        let period_micros = states.replicated().retention_micros / SWEEPS_PER_RETENTION;
+        if (now_nanos - *last_nanos) / 1000 >= period_micros.min(MAX_PERIOD_MICROS) {
+            *last_nanos = now_nanos;
+            if let Err(error) = sweep(instance, states).await {
+                tracing::debug!("table {} is swept later: {error}", states.table.name);
             }
         }
-        let rest = instance.env.clock.sleep_about(LOOK_EVERY);
-        drop(instance);
-        rest.await;
     }
 }
 

@@ -125,22 +125,15 @@ impl Session {
 impl Instance {
     /// Gives signs of life and looks for lost schemas as long as the instance lives.
     pub(crate) fn watch_temporary_schemas(self: &Arc<Self>) {
-        let (weak, clock) = (Arc::downgrade(self), Arc::clone(&self.env.clock));
-        let task = async move {
-            let mut silences = Silences::default();
-            loop {
-                clock.sleep_about(BEAT_EVERY).await;
-                let Some(instance) = weak.upgrade() else {
-                    return;
-                };
-                if let Err(error) = instance.temporary_round(&mut silences).await {
+        self.every(BEAT_EVERY, "temporary", |instance, silences| {
+            Box::pin(async move {
+                if let Err(error) = instance.temporary_round(silences).await {
                     // Other nodes may be unable to write, too.
-                    silences = Silences::default();
+                    *silences = Silences::default();
                     tracing::debug!("temporary schemas are not looked after: {error}");
                 }
-            }
-        };
-        self.env.spawn.spawn("temporary", Box::pin(task));
+            })
+        });
     }
 
     async fn temporary_round(self: &Arc<Self>, silences: &mut Silences) -> Result<()> {

@@ -42,7 +42,7 @@ pub(crate) async fn work(weak: &Weak<Instance>, mut job: Job, canceled: &CancelT
         let mut session = Session::of_job(&instance, job.database);
         let began_nanos = clock.monotonic_nanos();
         let done = {
-            let step = pin!(session.step(&mut job, failure.as_ref()));
+            let step = pin!(jobs::contained(session.step(&mut job, failure.as_ref())));
             let interrupted = pin!(async {
                 match failure.is_none() {
                     true => canceled.canceled().await,
