@@ -116,6 +116,11 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A bug has ended a session or a task of {{ $labels.instance }}. Look for `panicked` in its log."
+      - alert: PhantomDBIdsRunningOut
+        expr: max by (kind) (phantomdb_ids_used_ratio) >= 0.5
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the {{ $labels.kind }} ids are used. See phantom.insights."
       - alert: PhantomDBCertificateExpiresSoon
         # In its last 30 days, but not before the last quarter of its life.
         expr: phantomdb_certificate_expiry_timestamp_seconds - time() < clamp_max((phantomdb_certificate_expiry_timestamp_seconds - phantomdb_certificate_start_timestamp_seconds) / 4, 30 * 86400)

@@ -9,6 +9,7 @@ use crate::catalog::ids::{IdAllocator, RowIds};
 use crate::catalog::sequences::Sequences;
 use crate::catalog::shared::SharedCatalog;
 use crate::catalog::store;
+use crate::catalog::temporary_ids::TemporaryIds;
 use crate::cluster::{ClusterActions, ClusterStatus};
 use crate::context::ReadView;
 use crate::cross_shard::SliceService;
@@ -136,6 +137,7 @@ pub struct Instance {
     pub runtime: Runtime,
     pub sequences: Sequences,
     pub ids: IdAllocator,
+    pub(crate) temporary_ids: Mutex<TemporaryIds>,
     pub plans: PlanCache,
     pub row_ids: Arc<RowIds>,
     /// Where the node stands.
@@ -224,6 +226,7 @@ impl Instance {
             catalog: SharedCatalog::new(catalog, at),
             sequences: Sequences::new(coordinator.clone()),
             ids: IdAllocator::new(coordinator.clone()),
+            temporary_ids: Mutex::default(),
             plans: PlanCache::new(options.query_memory_bytes / 8),
             row_ids: Arc::new(RowIds::new(coordinator.clone())),
             region: options.region,

@@ -2,6 +2,7 @@
 //! counters, and what one defines must hold at the other.
 
 mod check;
+mod ids;
 mod names;
 mod needs;
 mod numbers;

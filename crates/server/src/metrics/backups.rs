@@ -1,4 +1,4 @@
-//! How the cluster's backups stand. Every node tells the same, read from the cluster when it is asked.
+//! How the cluster's backups stand, and the ids that they need too. Every node tells the same, read from the cluster when it is asked.
 
 use super::gauges::{Labels, write_gauge};
 use sql::backup::Standing;
@@ -9,6 +9,11 @@ use tokio::sync::Mutex;
 
 /// A node that cannot read its cluster for so long shows its other metrics without these.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
+
+const IDS: (&str, &str) = (
+    "phantomdb_ids_used_ratio",
+    "The share of the cluster's object ids and data ids that is used",
+);
 
 type Value = fn(&Standing) -> Option<f64>;
 
@@ -61,11 +66,19 @@ impl BackupMetrics {
     pub async fn lines(&self) -> String {
         let read = async {
             let _turn = self.turn.lock().await;
-            self.instance.backup_standings().await
+            let ids = self.instance.ids.used_shares();
+            futures::future::try_join(self.instance.backup_standings(), ids).await
         };
         let mut page = String::new();
         match tokio::time::timeout(READ_TIMEOUT, read).await {
-            Ok(Ok(standings)) => {
+            Ok(Ok((standings, ids))) => {
+                write_gauge(
+                    &mut page,
+                    IDS,
+                    &ids,
+                    |it| vec![("kind", it.0)],
+                    |it| Some(it.1),
+                );
                 for (name, help, value) in GAUGES {
                     write_gauge(&mut page, (name, help), &standings, labels, value);
                 }

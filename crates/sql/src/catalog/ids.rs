@@ -1,4 +1,5 @@
-//! Object ids, data ids and hidden row ids, never given twice by any gateway.
+//! Object ids, data ids and hidden row ids, never given twice by any gateway. Temporary objects pass their object ids on
+//! ([`super::temporary_ids`]).
 //!
 //! A block of numbers is reserved durably in a transaction of its own, so that two transactions never wait
 //! for each other's numbers; a crash skips what was left of the block.
@@ -8,7 +9,7 @@ use super::store::{FIRST_USER_DATA_ID, counter_key};
 use parking_lot::Mutex;
 use txn::kv::{LockMode, WaitPolicy};
 use txn::{Coordinator, Isolation, LockedRow};
-use types::{Datum, Error, Result, SqlState};
+use types::{Datum, Error, Result, SqlState, Timestamp, key};
 
 /// Numbers reserved at once: one write per this many objects; what a crash may skip.
 const BLOCK: u32 = 256;
@@ -26,6 +27,25 @@ enum Counter {
     Rows = 3,
     Sagas = 8,
 }
+
+/// A counter that a cluster can use up.
+struct Finite {
+    counter: Counter,
+    kind: &'static str,
+    ids: std::ops::Range<u32>,
+}
+
+const OBJECTS: Finite = Finite {
+    counter: Counter::Objects,
+    kind: "object",
+    ids: FIRST_USER_OBJECT_ID..super::row_types::DERIVED_ID_STEP,
+};
+/// Its highest bit tells where a table lies.
+const DATA: Finite = Finite {
+    counter: Counter::Data,
+    kind: "data",
+    ids: FIRST_USER_DATA_ID..key::FIRST_SEPARATE_TABLE_ID,
+};
 
 /// The numbers left of a reserved block.
 #[derive(Clone, Copy, Debug, Default)]
@@ -53,17 +73,30 @@ impl IdAllocator {
     }
 
     pub async fn object_id(&self) -> Result<ObjectId> {
-        self.take(&self.objects, Counter::Objects).await
+        self.take(&self.objects, OBJECTS).await
     }
 
     pub async fn data_id(&self) -> Result<u32> {
-        self.take(&self.data, Counter::Data).await
+        self.take(&self.data, DATA).await
     }
 
     /// The first of so many successive object ids, and the first of so many data ids.
     pub async fn reserve_runs(&self, objects: u32, data: u32) -> Result<(ObjectId, u32)> {
-        let objects = self.reserve(Counter::Objects, objects).await?;
-        Ok((objects.next, self.reserve(Counter::Data, data).await?.next))
+        let objects = self.reserve(OBJECTS, objects).await?;
+        Ok((objects.next, self.reserve(DATA, data).await?.next))
+    }
+
+    /// For `object` and `data` ids: the share that the cluster has used, from 0 to 1.
+    pub async fn used_shares(&self) -> Result<Vec<(&'static str, f64)>> {
+        let mut shares = Vec::new();
+        for Finite { counter, kind, ids } in [OBJECTS, DATA] {
+            let key = counter_key(counter as u8);
+            let found = self.coordinator.shards().get(&key, Timestamp::MAX).await?;
+            let next = found.and_then(|(bytes, _)| bytes.first_chunk().copied());
+            let next = next.map_or(ids.start, u32::from_be_bytes);
+            shares.push((kind, f64::from(next) / f64::from(ids.end)));
+        }
+        Ok(shares)
     }
 
     /// Blocks of row ids that are reserved from now on do not begin below this one.
@@ -91,7 +124,7 @@ impl IdAllocator {
         }
     }
 
-    async fn take(&self, block: &tokio::sync::Mutex<Block<u32>>, counter: Counter) -> Result<u32> {
+    async fn take(&self, block: &tokio::sync::Mutex<Block<u32>>, counter: Finite) -> Result<u32> {
         let mut block = block.lock().await;
         if block.next == block.end {
             *block = self.reserve(counter, BLOCK).await?;
@@ -101,17 +134,14 @@ impl IdAllocator {
         Ok(id)
     }
 
-    async fn reserve(&self, counter: Counter, count: u32) -> Result<Block<u32>> {
-        let first = match counter {
-            Counter::Objects => FIRST_USER_OBJECT_ID,
-            _ => FIRST_USER_DATA_ID,
-        };
-        let used_up = || Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "object ids are used up");
-        let (next, end) = advance(&self.coordinator, counter, |found| {
-            let next = found.map_or(first, u32::from_be_bytes);
-            let end = next.checked_add(count).ok_or_else(used_up)?;
-            if matches!(counter, Counter::Objects) && end > super::row_types::DERIVED_ID_STEP {
-                return Err(used_up());
+    async fn reserve(&self, of: Finite, count: u32) -> Result<Block<u32>> {
+        let (next, end) = advance(&self.coordinator, of.counter, |found| {
+            let next = found.map_or(of.ids.start, u32::from_be_bytes);
+            let end = next.saturating_add(count);
+            if end > of.ids.end {
+                let message = format!("{} ids are used up", of.kind);
+                return Err(Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
+                    .hint("Restore a dump into a new cluster."));
             }
             Ok(((next, end), end.to_be_bytes()))
         })

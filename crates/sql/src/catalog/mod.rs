@@ -30,6 +30,7 @@ pub mod sharding;
 pub mod shared;
 pub mod store;
 pub mod temporary;
+pub mod temporary_ids;
 pub mod xmin;
 
 use crate::access::roles;
@@ -251,6 +252,13 @@ impl Catalog {
                 .or_else(|| place(&catalog.roles, oid))
         };
         place_in(self) == place_in(other)
+    }
+
+    /// Whether a schema, a relation or a table's constraint has this id.
+    fn uses_id(&self, oid: ObjectId) -> bool {
+        self.schemas.contains_key(&oid)
+            || self.constraint_tables.contains_key(&oid)
+            || self.relation(oid).is_some()
     }
 
     /// Of everything that has a descriptor.

@@ -18,7 +18,7 @@
 pub mod batches;
 
 use super::descriptor::{ObjectId, Sequence};
-use super::store::{sequence_key, span_of};
+use super::store::{for_each_row, sequence_key, sequence_rows, span_of};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
@@ -313,6 +313,16 @@ impl Sequences {
         if entries.keys().filter(|it| is_dropped(it)).count() > MAX_DROPPED {
             entries.retain(|it, entry| !is_dropped(it) || Arc::strong_count(entry) > 1);
         }
+    }
+
+    /// Removes what an earlier temporary sequence with this id has left. One that was rolled back still has its state row.
+    pub(crate) async fn clear(&self, oid: ObjectId) -> Result<()> {
+        self.entries.lock().retain(|(own, _), _| *own != oid);
+        let mut txn = self.coordinator.begin(Isolation::ReadCommitted, false);
+        let at = txn.begin_statement(ReadScope::system()).await?;
+        let (shards, rows) = (self.coordinator.shards(), sequence_rows(oid));
+        for_each_row(shards, rows, at, |key, _, _| txn.delete(key.clone())).await?;
+        txn.commit().await.map(drop)
     }
 
     fn entry(&self, sequence: &Sequence) -> Arc<Entry> {

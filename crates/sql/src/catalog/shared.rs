@@ -184,11 +184,20 @@ impl SharedCatalog {
         let mut history = self.history.lock();
         if !changes.is_empty() {
             let mut next = (*self.current()).clone();
+            let mut newest = Vec::new();
             for (change, committed_at) in changes {
                 next.note_commit(committed_at);
                 if history.is_newest(change.oid(), committed_at) {
-                    change.apply(&mut next);
+                    let table = next.table(change.oid());
+                    if table.is_some_and(|it| next.is_temporary_schema(it.schema)) {
+                        next.remove(change.oid());
+                    }
+                    newest.push(change);
                 }
+            }
+            // Only now: the ids of a temporary table's indexes and constraints may have gone to another table.
+            for change in newest {
+                change.apply(&mut next);
             }
             *self.current.write() = Arc::new(next);
             self.version.fetch_add(1, Ordering::Release);

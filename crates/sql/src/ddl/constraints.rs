@@ -287,7 +287,7 @@ async fn add_check(
         ));
     }
     let check = Check {
-        oid: d.ids.object_id().await?,
+        oid: d.object_id_in(table.schema).await?,
         name,
         expression: super::kept_expression::kept_text(d, Some(&shared), expr, None),
         not_valid,
@@ -413,7 +413,7 @@ async fn add_foreign_key(
     }
     let (deferrable, initially_deferred) = deferral(key.characteristics.as_ref());
     table.foreign_keys.push(ForeignKey {
-        oid: d.ids.object_id().await?,
+        oid: d.object_id_in(table.schema).await?,
         name,
         columns: positions,
         referenced_table: referenced.oid,

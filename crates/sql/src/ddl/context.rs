@@ -8,6 +8,7 @@ use crate::catalog::ids::IdAllocator;
 use crate::catalog::shared::CatalogChange;
 use crate::catalog::store::{self, NameKind};
 use crate::catalog::temporary;
+use crate::catalog::temporary_ids::Claim;
 use crate::catalog::{Catalog, Relation, descriptor_oid};
 use crate::context::{ReadView, SessionContext, StatementContext};
 use crate::jobs::Job;
@@ -37,6 +38,8 @@ pub struct DdlContext<'a> {
     pub statement: &'a StatementContext,
     pub notices: &'a mut Vec<Notice>,
     pub ids: &'a IdAllocator,
+    /// The transaction's.
+    pub claim: Claim,
     pub analyser: &'a dyn Analyser,
     /// From `lock_timeout`.
     pub wait: WaitPolicy,

@@ -179,7 +179,7 @@ async fn begin(d: &mut DdlContext<'_>, create: &ast::CreateTable) -> Result<Opti
              doesn't conflict with any existing type.",
         ));
     }
-    let oid = d.ids.object_id().await?;
+    let oid = d.object_id_in(schema.oid).await?;
     d.claim_name(NameKind::Relation, schema.oid, &name, oid)
         .await?;
     let options = table_options(&create.table_options)?;

@@ -89,7 +89,7 @@ pub(super) async fn add(
         unique: false,
         nulls_not_distinct: false,
         deferred_unique: None,
-        constraint_oid: Some(d.ids.object_id().await?),
+        constraint_oid: Some(d.object_id_in(table.schema).await?),
         valid: true,
         ready: true,
         becomes_primary: false,

@@ -73,7 +73,7 @@ pub(super) async fn create_index(
         }
         None => automatic_name(d, &table, &columns, &include),
     };
-    let oid = d.ids.object_id().await?;
+    let oid = d.object_id_in(table.schema).await?;
     d.claim_name(NameKind::Relation, table.schema, &name, oid)
         .await?;
     let id = take_index_id(&mut changed)?;

@@ -44,7 +44,7 @@ pub(super) async fn create_sequence(
         Some(given) => SqlType::parse(&given.to_string())?,
         None => SqlType::Int8,
     };
-    let oid = d.ids.object_id().await?;
+    let oid = d.sequence_id_in(schema.oid).await?;
     let mut sequence = blank(d, oid, schema.oid, name, sql_type)?;
     apply(&mut sequence, create.options, true)?;
     if let Some(column) = create.owned_by {
@@ -113,7 +113,7 @@ pub(super) async fn owned_sequence(
             &pending.names,
         ),
     };
-    let oid = d.ids.object_id().await?;
+    let oid = d.sequence_id_in(table.schema).await?;
     let mut sequence = blank(d, oid, table.schema, name, sql_type)?;
     apply(&mut sequence, options, true)?;
     sequence.owned_by = Some((table.oid, position));

@@ -5,6 +5,7 @@ use crate::access::{Privileges, denied};
 use crate::catalog::descriptor::*;
 use crate::catalog::store;
 use crate::catalog::temporary::{self, ALIAS};
+use crate::catalog::temporary_ids::FIRST_REUSED_ID;
 use sqlparser::ast;
 use std::sync::Arc;
 use types::{Error, Result, SqlState};
@@ -18,6 +19,26 @@ fn invalid(message: &str) -> Error {
 }
 
 impl DdlContext<'_> {
+    /// The id of a new table, view, index or table's constraint in this schema.
+    pub(super) async fn object_id_in(&mut self, schema: ObjectId) -> Result<ObjectId> {
+        if !self.catalog.is_temporary_schema(schema) {
+            return self.ids.object_id().await;
+        }
+        let (instance, _) = self.statement.effects.session()?;
+        instance.temporary_id(&self.claim).await
+    }
+
+    /// The same of a sequence, whose state goes by its id.
+    pub(super) async fn sequence_id_in(&mut self, schema: ObjectId) -> Result<ObjectId> {
+        let oid = self.object_id_in(schema).await?;
+        if oid >= FIRST_REUSED_ID && self.catalog.is_temporary_schema(schema) {
+            let (instance, session) = self.statement.effects.session()?;
+            session.forget_sequence(oid);
+            Box::pin(instance.sequences.clear(oid)).await?;
+        }
+        Ok(oid)
+    }
+
     /// [`DdlContext::creation_schema`] of a statement that may say TEMPORARY.
     pub(super) async fn relation_schema(
         &mut self,
@@ -60,6 +81,7 @@ impl DdlContext<'_> {
         let oid = temporary::own_schema(path).ok_or_else(|| {
             Error::new(NO_TEMPORARY_SCHEMA, "the session has no temporary schema")
         })?;
+        self.claim.note_use();
         if let Some(schema) = self.catalog.schema(oid) {
             return Ok(Arc::clone(schema));
         }

@@ -194,6 +194,7 @@ impl World {
                 statement: &context,
                 notices: &mut self.notices,
                 ids: &self.ids,
+                claim: Default::default(),
                 analyser: &TinyAnalyser,
                 wait: WaitPolicy::NoWait,
                 jobs: None,

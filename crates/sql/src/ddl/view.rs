@@ -125,7 +125,7 @@ pub(super) async fn create_view(
             changed
         }
         None => {
-            let oid = d.ids.object_id().await?;
+            let oid = d.object_id_in(schema.oid).await?;
             d.claim_name(NameKind::Relation, schema.oid, &name, oid)
                 .await?;
             View {

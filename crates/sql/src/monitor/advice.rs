@@ -31,6 +31,8 @@ const UNUSED_SCANS: u64 = 100;
 /// A product of fewer rows does no harm, and a table of fewer than `FEW_ROWS` is often joined with all rows on purpose.
 const LARGE_PRODUCT_ROWS: f64 = 100_000.0;
 const FEW_ROWS: f64 = 50.0;
+/// Of the ids that a cluster has. The alert rule in `deploy/monitoring` says the same.
+const MANY_IDS_SHARE: f64 = 0.5;
 /// Of a statement that a finding quotes.
 const QUOTED_BYTES: usize = 200;
 
@@ -47,6 +49,7 @@ pub(crate) async fn rows(ctx: &StatementContext) -> Vec<Row> {
     let uses = Uses::of(&ctx.catalog, &report.uses);
 
     let mut rows = long_transactions(ctx, &survey);
+    rows.extend(used_ids(&instance).await);
     rows.extend(missing_indexes(ctx, &instance, &statements, &uses).await);
     rows.extend(products(ctx, &instance, &statements).await);
     let counted = period(ctx.env.clock.wall_micros() - report.uses_since);
@@ -61,6 +64,19 @@ fn row(kind: &str, object: &str, finding: &str, statement: Option<&str>) -> Row 
     let (shard, load) = (Datum::Null, Datum::Null);
     let (finding, statement) = (text(finding), optional_text(statement));
     vec![text(kind), text(object), shard, load, finding, statement]
+}
+
+async fn used_ids(instance: &Instance) -> Vec<Row> {
+    let mut shares = instance.ids.used_shares().await.unwrap_or_default();
+    shares.retain(|(_, share)| *share >= MANY_IDS_SHARE);
+    let rows = shares.into_iter().map(|(kind, share)| {
+        let percent = (share * 100.0).floor();
+        let finding = format!(
+            "{percent} % of the cluster's {kind} ids are used, and definitions fail at their end. Make and truncate fewer tables, or move to a new cluster by a backup before then."
+        );
+        row("ids running out", &format!("{kind} ids"), &finding, None)
+    });
+    rows.collect()
 }
 
 /// A table or one of its indexes, as it stands in a statement.

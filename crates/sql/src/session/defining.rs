@@ -76,6 +76,7 @@ impl Session {
         // Routines that the definition calls see the catalog from before it.
         let working = self.active_mut()?.working.clone();
         let mut working = working.unwrap_or_else(|| Working::new(&instance.catalog));
+        let claim = self.active_mut()?.claim.get_or_insert_default().clone();
         let mut serving = self.serving(&mut statement)?;
         let mut d = DdlContext {
             txn: &mut serving.txn,
@@ -85,6 +86,7 @@ impl Session {
             statement: &statement,
             notices: &mut notices,
             ids: &instance.ids,
+            claim,
             analyser: &analyser,
             wait,
             jobs: is_alone.then(Vec::new),

@@ -137,6 +137,11 @@ impl SessionShared {
         *self.sequences.lock() = SequenceValues::default();
     }
 
+    /// Its id goes to another sequence.
+    pub(crate) fn forget_sequence(&self, sequence: u32) {
+        self.sequences.lock().current.remove(&sequence);
+    }
+
     pub(super) fn instance(&self) -> Result<Arc<Instance>> {
         self.instance.upgrade().ok_or_else(|| {
             Error::new(

@@ -10,6 +10,7 @@
 
 use super::Session;
 use crate::catalog::descriptor::{ObjectId, OnCommit};
+use crate::catalog::temporary_ids::Claim;
 use crate::catalog::{Relation, store};
 use crate::ddl::{DdlContext, temporary};
 use crate::instance::Instance;
@@ -29,6 +30,7 @@ const LOST_AFTER: u32 = 10;
 pub(super) struct TemporarySchema {
     instance: Arc<Instance>,
     pub(super) oid: ObjectId,
+    _claim: Claim,
     /// It has been in the committed catalog.
     was_committed: bool,
 }
@@ -52,11 +54,13 @@ impl Drop for TemporarySchema {
 impl Session {
     /// Puts a temporary schema on the search path, for the rest of the session.
     pub(super) async fn begin_temporary(&mut self) -> Result<()> {
-        let oid = self.instance.ids.object_id().await?;
+        let claim = Claim::default();
+        let oid = self.instance.temporary_id(&claim).await?;
         self.instance.temporary_schemas.lock().insert(oid);
         self.temporary = Some(TemporarySchema {
             instance: Arc::clone(&self.instance),
             oid,
+            _claim: claim,
             was_committed: false,
         });
         self.shared

@@ -14,6 +14,7 @@ use super::settings::SettingsMark;
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::ObjectId;
 use crate::catalog::shared::{CatalogChange, SharedCatalog};
+use crate::catalog::temporary_ids::Claim;
 use crate::dml::{ConstraintModes, DeferredChecks};
 use crate::instance::Instance;
 use parking_lot::Mutex;
@@ -65,6 +66,8 @@ pub struct Active {
     pub(super) sagas: Option<Box<crate::sagas::Aftermath>>,
     /// A query or a change has named a temporary table: it cannot be prepared.
     pub(super) used_temporary: bool,
+    /// From its first definition on.
+    pub(super) claim: Option<Claim>,
     /// Above READ COMMITTED: that of its first query or change.
     pub(super) first_catalog: Option<Arc<Catalog>>,
     /// What its views have read and not handed over, also those of statements that have failed.
@@ -152,6 +155,7 @@ impl Active {
             large_objects: Vec::new(),
             sagas: None,
             used_temporary: false,
+            claim: None,
             first_catalog: None,
             view_reads: Vec::new(),
             savepoints: Vec::new(),

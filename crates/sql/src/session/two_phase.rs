@@ -99,7 +99,10 @@ impl Session {
                 || matches!(catalog.relation(oid), Some(Relation::Table(_)))
                     && active.txn.has_asked_for(&table_lock_key(oid))
         };
-        Ok(active.used_temporary || catalog.relation_names(schema).any(|(_, oid)| is_used(oid)))
+        let has_made = active.claim.as_ref().is_some_and(|it| it.is_used());
+        Ok(has_made
+            || active.used_temporary
+            || catalog.relation_names(schema).any(|(_, oid)| is_used(oid)))
     }
 
     pub(super) async fn run_finish_prepared(

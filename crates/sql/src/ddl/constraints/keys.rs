@@ -20,7 +20,7 @@ pub(in crate::ddl) async fn add_primary_key(
     let (name, oid) = name_index(d, table, name, None, "pkey", pending).await?;
     table.primary_key = Some(PrimaryKey {
         oid,
-        constraint_oid: d.ids.object_id().await?,
+        constraint_oid: d.object_id_in(table.schema).await?,
         name,
         columns,
     });
@@ -60,7 +60,7 @@ pub(in crate::ddl) async fn name_index(
         Some(name) => ident(name),
         None => choose_relation_name(d, table.schema, &table.name, keys, label, &pending.names),
     };
-    let oid = d.ids.object_id().await?;
+    let oid = d.object_id_in(table.schema).await?;
     d.claim_name(NameKind::Relation, table.schema, &name, oid)
         .await?;
     refuse_duplicate(table, &name)?;
@@ -120,7 +120,7 @@ pub(super) async fn add_unique(
         unique: added.deferred.is_none(),
         nulls_not_distinct: added.nulls_not_distinct,
         deferred_unique: added.deferred,
-        constraint_oid: Some(d.ids.object_id().await?),
+        constraint_oid: Some(d.object_id_in(table.schema).await?),
         valid: true,
         ready: true,
         becomes_primary: false,
