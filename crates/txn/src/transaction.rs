@@ -96,6 +96,8 @@ pub struct Transaction {
     read_only: bool,
     /// It became read-only after a write, or behind a savepoint that undoes that: it may commit writes all the same.
     is_read_only_in_part: bool,
+    /// See [`Transaction::set_private_tables`].
+    private_tables: Vec<u32>,
     read_time: ReadTime,
     state: State,
     /// Of the current statement; `None` before the first.
@@ -146,6 +148,7 @@ impl Transaction {
             isolation,
             read_only,
             is_read_only_in_part: false,
+            private_tables: Vec::new(),
             read_time: ReadTime::Newest,
             state: State::Active,
             snapshot: None,
@@ -191,6 +194,21 @@ impl Transaction {
     /// It is not read-only, and not reading as of a moment that was chosen for it.
     pub fn may_write(&self) -> bool {
         !self.read_only && !matches!(self.read_time, ReadTime::At(_))
+    }
+
+    /// The data ids of tables that no other session reads. It may write those although it is read-only, and still counts as running at
+    /// the instant of its snapshot.
+    pub fn set_private_tables(&mut self, tables: Vec<u32>) {
+        self.private_tables = tables;
+    }
+
+    /// [`Transaction::may_write`] of a key, or of all that begin with a table's prefix.
+    pub fn may_write_at(&self, key: &[u8]) -> bool {
+        let has_key = |table: &u32| key.starts_with(&types::key::table_prefix(*table));
+        self.may_write()
+            || self.state == State::Active
+                && !matches!(self.read_time, ReadTime::At(_))
+                && self.private_tables.iter().any(has_key)
     }
 
     pub fn read_time(&self) -> ReadTime {
@@ -620,7 +638,7 @@ impl Transaction {
     }
 
     fn write(&mut self, key: Key, value: Option<Value>) -> Result<()> {
-        if !self.may_write() {
+        if !self.may_write_at(&key) {
             return Err(read_only());
         }
         self.pay_write(cost(&key, value.as_deref()))?;

@@ -212,7 +212,7 @@ impl DmlPlan {
         runtime: &Runtime,
         params: &[Datum],
     ) -> Result<DmlResult> {
-        if !txn.may_write() {
+        if !txn.may_write_at(&types::key::table_prefix(self.target.table.data_id)) {
             return Err(Error::new(
                 SqlState::READ_ONLY_SQL_TRANSACTION,
                 format!("cannot execute {} in a read-only transaction", self.command),

@@ -6,6 +6,7 @@ use super::{Registry, ScalarFunction, Volatility};
 use crate::access::Privileges;
 use crate::catalog::Relation;
 use crate::catalog::descriptor::ObjectId;
+use crate::catalog::temporary::own_schema;
 use crate::context::StatementContext;
 use crate::waiting::Call;
 use types::datetime_fn::timestamptz_plus_interval;
@@ -93,8 +94,13 @@ impl ScalarFunction {
     }
 }
 
-fn refuse_if_read_only(context: &StatementContext, name: &str) -> Result<()> {
-    if context.read_only {
+fn refuse_if_read_only(context: &StatementContext, sequence: ObjectId, name: &str) -> Result<()> {
+    let catalog = &context.catalog;
+    let is_temporary = || {
+        (catalog.sequence(sequence))
+            .is_some_and(|it| Some(it.schema) == own_schema(&context.settings.search_path))
+    };
+    if context.read_only && !is_temporary() {
         return Err(Error::new(
             SqlState::READ_ONLY_SQL_TRANSACTION,
             format!("cannot execute {name}() in a read-only transaction"),
@@ -105,7 +111,7 @@ fn refuse_if_read_only(context: &StatementContext, name: &str) -> Result<()> {
 
 /// The next value of a sequence, which `currval` and `lastval` answer from now on.
 pub fn next_value(context: &StatementContext, sequence: ObjectId) -> Result<i64> {
-    refuse_if_read_only(context, "nextval")?;
+    refuse_if_read_only(context, sequence, "nextval")?;
     let value = context.answer("nextval", Call::NextValue(sequence), || {
         (context.effects).nextval(sequence, context.rows_left(), context.calls.as_ref())
     })?;
@@ -178,7 +184,7 @@ fn set_sequence(
             descriptor.name, descriptor.min, descriptor.max
         )));
     }
-    refuse_if_read_only(context, "setval")?;
+    refuse_if_read_only(context, sequence, "setval")?;
     let call = Call::SetValue {
         sequence,
         value,

@@ -61,7 +61,6 @@ impl Session {
     }
 
     async fn start_copy_in(&mut self, copy: &CopyStatement) -> Result<Response> {
-        self.refuse_if_read_only("COPY FROM")?;
         let CopySource::Table {
             schema,
             table,
@@ -72,6 +71,8 @@ impl Session {
         };
         let encoding = self.copy_encoding(&copy.options)?;
         let table = self.copy_table(schema.as_deref(), table)?;
+        let lock_key = crate::table_codec::writer_lock_key(&table, self.instance.region.as_deref());
+        self.admit_writes("COPY FROM", std::iter::once(&lock_key[..]))?;
         if table.materialized.is_some() {
             return Err(Error::new(
                 SqlState::WRONG_OBJECT_TYPE,

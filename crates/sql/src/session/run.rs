@@ -140,7 +140,8 @@ impl Session {
             return Err(Error::internal("a query was planned as something else"));
         };
         if !analyzed.locking.is_empty() {
-            self.refuse_if_read_only("SELECT FOR UPDATE")?;
+            let locked = prepared.query_locks.iter().map(Vec::as_slice);
+            self.admit_writes("SELECT FOR UPDATE", locked)?;
         }
         if prepared.calls.needs_session {
             let set = Box::pin(self.query_with_calls(&prepared, params)).await?;
@@ -215,7 +216,6 @@ impl Session {
         params: &[Datum],
     ) -> Result<Response> {
         self.ensure_active();
-        self.refuse_if_read_only(prepared.statement.command())?;
         let mut params = Cow::Borrowed(params);
         // A definition that was waited for may have changed more than the plan's tables, such as those that they refer to.
         let mut is_planned_under_locks = false;
@@ -240,6 +240,7 @@ impl Session {
                 (_, Plan::With(plan)) => plan.lock_keys().collect(),
                 _ => return Err(Error::internal("a change was planned as something else")),
             };
+            self.admit_writes(prepared.statement.command(), lock_keys.iter().copied())?;
             // Definitions wait for writers: once the lock is held, the catalog cannot change
             // under the plan, but it may have before.
             if attempt > 0 {

@@ -14,6 +14,7 @@ use crate::catalog::temporary_ids::Claim;
 use crate::catalog::{Relation, store};
 use crate::ddl::{DdlContext, temporary};
 use crate::instance::Instance;
+use crate::table_codec::writer_lock_key;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,6 +80,31 @@ impl Session {
             SqlState::ADMIN_SHUTDOWN,
             "terminating connection because its temporary schema was dropped",
         ))
+    }
+
+    /// For a statement that writes or locks rows of the tables with these lock keys. A read-only transaction may do so in temporary
+    /// tables, and gets 25006 for others.
+    pub(super) fn admit_writes<'k>(
+        &mut self,
+        command: &str,
+        lock_keys: impl Iterator<Item = &'k [u8]>,
+    ) -> Result<()> {
+        let Some(schema) = self.temporary.as_ref().filter(|_| self.is_read_only()) else {
+            return self.refuse_if_read_only(command);
+        };
+        let (catalog, region) = (self.catalog(), self.instance.region.as_deref());
+        let own: BTreeMap<Vec<u8>, u32> = (catalog.relation_names(schema.oid))
+            .filter_map(|(_, oid)| catalog.table(oid))
+            .map(|table| (writer_lock_key(table, region), table.data_id))
+            .collect();
+        let txn = &mut self.active_mut()?.txn;
+        txn.set_private_tables(own.values().copied().collect());
+        let is_open = |id: &u32| txn.may_write_at(&key::table_prefix(*id));
+        let mut tables = lock_keys.map(|key| own.get(key)).peekable();
+        match tables.peek().is_some() && tables.all(|id| id.is_some_and(is_open)) {
+            true => Ok(()),
+            false => self.refuse_if_read_only(command),
+        }
     }
 
     /// Does what temporary tables say ON COMMIT.

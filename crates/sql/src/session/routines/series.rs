@@ -111,7 +111,7 @@ impl Session {
         let Plan::Change(plan) = &prepared.plan else {
             return Ok(false);
         };
-        self.refuse_if_read_only(plan.command)?;
+        self.admit_writes(plan.command, plan.lock_keys())?;
         let (tables, scope) = (
             Vec::from_iter(plan.lock_keys()),
             ReadScope::Spans(prepared.spans()),
