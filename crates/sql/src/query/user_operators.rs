@@ -57,6 +57,10 @@ impl<'p> Binder<'p> {
             let own = own.ok_or_else(|| undefined(&symbol, &types))?;
             // A client can write such a name, too.
             if !self.is_in_bound_text() || planner.standard_body().is_some() {
+                let rights = match planner.surrounding.rule_owner {
+                    Some(owner) => rights.with(owner),
+                    None => rights,
+                };
                 rights.use_schema(&schema_name(planner.catalog, own.schema))?;
             }
             return self.best_operator(&[own], Vec::new(), &types);

@@ -94,14 +94,14 @@ pub(super) async fn create(d: &mut DdlContext<'_>, create: &CreateRoutine) -> Re
 }
 
 /// The names in a standard body mean what they mean now, as in a view.
-fn bind_body(d: &DdlContext<'_>, routine: &mut Routine, mut calls: PlannedCalls) -> Result<()> {
+fn bind_body(d: &DdlContext<'_>, routine: &mut Routine, calls: PlannedCalls) -> Result<()> {
     fn bound<T: VisitMut + Clone + ToString>(
         d: &DdlContext<'_>,
         tree: &T,
-        calls: &mut PlannedCalls,
+        calls: &PlannedCalls,
     ) -> Result<(String, Vec<u32>)> {
         let mut tree = tree.clone();
-        let _ = syntax::walk::visit_mut(&mut tree, calls);
+        let _ = syntax::walk::visit_mut(&mut tree, &mut calls.binding());
         crate::ddl::definition_types::bind_expression(d, &mut tree);
         crate::ddl::view::bound(d, &tree, true)
             .map(|(tree, relations)| (tree.to_string(), relations))
@@ -122,12 +122,10 @@ fn bind_body(d: &DdlContext<'_>, routine: &mut Routine, mut calls: PlannedCalls)
                 .lone_expression()
                 .filter(|_| fragment.is_expression),
         ) {
-            (_, Some(value)) => bound(d, value, &mut calls)
+            (_, Some(value)) => bound(d, value, &calls)
                 .map(|(text, relations)| (format!("RETURN {text}"), relations))?,
-            (Statement::Query(query) | Statement::ChangeWith(query), _) => {
-                bound(d, query, &mut calls)?
-            }
-            (Statement::Change(change), _) => bound(d, change, &mut calls)?,
+            (Statement::Query(query) | Statement::ChangeWith(query), _) => bound(d, query, &calls)?,
+            (Statement::Change(change), _) => bound(d, change, &calls)?,
             _ => {
                 return Err(Error::unsupported(
                     "a utility statement in an unquoted SQL function body",

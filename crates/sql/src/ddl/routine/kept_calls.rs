@@ -207,9 +207,9 @@ fn bind_text<T: VisitMut + ToString>(
     let mut planner = d.analyser.planner_for(d.catalog)?;
     planner.surrounding.calls = Some(&calls);
     plan(&planner, &tree);
-    let mut calls = calls.into_inner();
+    let calls = calls.into_inner();
     if !calls.resolved.is_empty() || !calls.operators.is_empty() {
-        let _ = syntax::walk::visit_mut(&mut tree, &mut calls);
+        let _ = syntax::walk::visit_mut(&mut tree, &mut calls.binding());
         *text = tree.to_string();
     }
     Ok(calls)
@@ -217,7 +217,7 @@ fn bind_text<T: VisitMut + ToString>(
 
 impl PlannedCalls {
     /// 0A000 if the text has no place for the object id of an operator that it needs.
-    pub(super) fn must_be_bound(&self) -> Result<()> {
+    pub(in crate::ddl) fn must_be_bound(&self) -> Result<()> {
         match self.implies_operator {
             true => Err(Error::unsupported(
                 "a definition in which IN, BETWEEN, LIKE, CASE or NULLIF stands for a user's operator",
@@ -227,6 +227,23 @@ impl PlannedCalls {
         }
     }
 
+    /// For a text that was planned as it is written.
+    pub(super) fn binding(&self) -> Binding<'_> {
+        Binding {
+            calls: self,
+            is_planned_as: &|written, planned| written == planned,
+        }
+    }
+}
+
+/// Gives the calls and operators of a tree the ids that planning has found for them.
+pub(in crate::ddl) struct Binding<'a> {
+    pub calls: &'a PlannedCalls,
+    /// Whether an operand or argument of the tree is one that planning has seen.
+    pub is_planned_as: &'a dyn Fn(&ast::Expr, &ast::Expr) -> bool,
+}
+
+impl Binding<'_> {
     /// `a + b` becomes `(a OPERATOR("+ #16400".+) b)`. Such an operator binds as those without a place of their own do.
     fn bind_operator(&self, expr: &mut ast::Expr) -> Option<()> {
         use ast::Expr as E;
@@ -248,8 +265,15 @@ impl PlannedCalls {
             } => (Some(&**left), op.clone(), right),
             _ => return None,
         };
-        let is_same = |it: &WrittenOperator| (it.0.as_ref(), &it.1, &it.2) == (left, &op, &**right);
-        let (_, oid) = self.operators.iter().find(|(it, _)| is_same(it))?;
+        let is_same = |it: &WrittenOperator| {
+            let mut operands = left
+                .zip(it.0.as_ref())
+                .into_iter()
+                .chain([(&**right, &it.2)]);
+            (&it.1, it.0.is_some()) == (&op, left.is_some())
+                && operands.all(|(written, planned)| (self.is_planned_as)(written, planned))
+        };
+        let (_, oid) = self.calls.operators.iter().find(|(it, _)| is_same(it))?;
         let symbol = crate::query::operators::operator_symbol(&op).ok()?;
         let kept =
             ast::BinaryOperator::PGCustomBinaryOperator(vec![kept_name(&symbol, *oid), symbol]);
@@ -273,11 +297,44 @@ impl PlannedCalls {
         Some(())
     }
 
+    fn are_planned_as(&self, written: &[ast::FunctionArg], planned: &[ast::FunctionArg]) -> bool {
+        use ast::FunctionArg::{ExprNamed, Named, Unnamed};
+        use ast::FunctionArgExpr::Expr;
+        let is_same = |pair: (&ast::FunctionArg, &ast::FunctionArg)| {
+            let values = match pair {
+                (Unnamed(a), Unnamed(b)) => (a, b),
+                (
+                    Named { name, arg, .. },
+                    Named {
+                        name: n, arg: b, ..
+                    },
+                ) if name == n => (arg, b),
+                (
+                    ExprNamed { name, arg, .. },
+                    ExprNamed {
+                        name: n, arg: b, ..
+                    },
+                ) if name == n => (arg, b),
+                _ => return false,
+            };
+            match values {
+                (Expr(a), Expr(b)) => (self.is_planned_as)(a, b),
+                (a, b) => a == b,
+            }
+        };
+        written.len() == planned.len() && written.iter().zip(planned).all(is_same)
+    }
+
     fn bind(&self, name: &mut ast::ObjectName, arguments: &[ast::FunctionArg]) {
-        let same_name = || self.resolved.iter().filter(|(known, ..)| known == name);
+        let same_name = || {
+            self.calls
+                .resolved
+                .iter()
+                .filter(|(known, ..)| known == name)
+        };
         // Planning may have seen the arguments in another form.
         let Some((.., oid)) = same_name()
-            .find(|(_, known, _)| known == arguments)
+            .find(|(_, known, _)| self.are_planned_as(arguments, known))
             .or_else(|| same_name().next().filter(|_| name.0.len() > 1))
         else {
             return;
@@ -291,11 +348,11 @@ impl PlannedCalls {
     }
 }
 
-impl VisitorMut for PlannedCalls {
+impl VisitorMut for Binding<'_> {
     type Break = ();
 
     fn pre_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<()> {
-        if !self.operators.is_empty() {
+        if !self.calls.operators.is_empty() {
             self.bind_operator(expr);
         }
         if let ast::Expr::Function(ast::Function {
@@ -313,7 +370,7 @@ impl VisitorMut for PlannedCalls {
         // An operator in a dump has its parentheses already.
         if let ast::Expr::Nested(inner) = expr
             && matches!(**inner, ast::Expr::Nested(_))
-            && !self.operators.is_empty()
+            && !self.calls.operators.is_empty()
         {
             *expr = (**inner).clone();
         }

@@ -10,12 +10,15 @@ pub(super) use upkeep::follow;
 use super::attached::{self, position};
 use super::context::wrong_kind;
 use super::names::{ident, object_name};
+use super::routine::kept_calls::Binding;
 use super::view::{bind_relations, quoted_ident};
 use super::{DdlContext, cleanup, definition_types, rows};
 use crate::catalog::Relation;
 use crate::catalog::descriptor::*;
 use crate::catalog::rules::Rule;
 use crate::pg_catalog::relations::schema_name;
+use crate::routines::PlannedCalls;
+use parking_lot::Mutex;
 use sqlparser::ast::{self, VisitMut};
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -173,8 +176,7 @@ async fn define(
             is_enabled: true,
             comment: None,
         };
-        crate::dml::rules::check(&d.analyser.planner_for(d.catalog)?, &table, &rule)?;
-        Ok(rule)
+        with_calls_bound(d, &table, rule)
     };
     // The name of a user's function may also be that of a built-in one, which the call means.
     let rule = checked(true).or_else(|_| checked(false))?;
@@ -184,8 +186,35 @@ async fn define(
     Ok(rule)
 }
 
+/// Checks a rule, and gives users' functions and operators in it their ids, as a view has them.
+fn with_calls_bound(d: &DdlContext<'_>, table: &Arc<Table>, mut rule: Rule) -> Result<Rule> {
+    fn bound(mut tree: impl VisitMut + ToString, binding: &mut Binding<'_>) -> String {
+        let _ = syntax::walk::visit_mut(&mut tree, binding);
+        tree.to_string()
+    }
+    let found = Mutex::new(PlannedCalls::default());
+    let mut planner = d.analyser.planner_for(d.catalog)?;
+    planner.surrounding.calls = Some(&found);
+    crate::dml::rules::check(&planner, table, &rule)?;
+    let (calls, event) = (std::mem::take(&mut *found.lock()), rule.event);
+    calls.must_be_bound()?;
+    let mut binding = Binding {
+        calls: &calls,
+        is_planned_as: &|written, planned| {
+            crate::dml::rules::is_checked_as(&planner, table, event, (written, planned))
+        },
+    };
+    if let Some(text) = &mut rule.when {
+        *text = bound(syntax::expression(text)?, &mut binding);
+    }
+    for text in &mut rule.body {
+        *text = bound(syntax::rule::action(text)?, &mut binding);
+    }
+    Ok(rule)
+}
+
 /// The text to keep of a condition or an action, whose relations are added to `named`. If it `qualifies`, users' functions get
-/// their schemas as relations do.
+/// their schemas as relations do: an action whose target cannot be written yet is not planned, so its calls get no ids.
 fn kept<T: VisitMut + Clone + ToString>(
     d: &DdlContext<'_>,
     tree: &T,

@@ -28,6 +28,8 @@ pub(in crate::ddl) async fn follow(d: &mut DdlContext<'_>, before: &Catalog) -> 
         differs(before.routine(*oid), now.routine(*oid))
             || differs(before.named_type(*oid), now.named_type(*oid))
             || differs(before.schema(*oid), now.schema(*oid))
+            // It has the operators.
+            || differs(before.database(*oid), now.database(*oid))
     });
     let is_changed = |oid: &ObjectId| match (before.relation(*oid), now.relation(*oid)) {
         (Some(Relation::Table(a)), Some(Relation::Table(b))) => {

@@ -92,6 +92,15 @@ pub(super) fn condition_alone(source: &Source<'_>, rule: &Rule) -> Result<ast::Q
     select(all, vec![source.relation(&images.used)?], condition)
 }
 
+/// Whether a part of a rule becomes `planned`, in an action or in the condition.
+pub(super) fn becomes(source: &Source<'_>, written: &Expr, planned: &Expr) -> bool {
+    [None, Some(0)].into_iter().any(|depth| {
+        let (mut images, mut part) = (Images::new(source), written.clone());
+        images.depth = depth;
+        images.replace(&mut part).is_ok() && part == *planned
+    })
+}
+
 /// A statement for the rows that none of these conditional rules takes.
 pub(super) fn rest_of(
     source: &Source<'_>,

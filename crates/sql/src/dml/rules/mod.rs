@@ -98,6 +98,20 @@ pub(crate) fn check(planner: &Planner<'_>, table: &Arc<Table>, rule: &Rule) -> R
     }
 }
 
+/// Whether [`check`] shows a part of a rule to the planner as `planned`.
+pub(crate) fn is_checked_as(
+    planner: &Planner<'_>,
+    table: &Arc<Table>,
+    event: Event,
+    (written, planned): (&ast::Expr, &ast::Expr),
+) -> bool {
+    action::becomes(
+        &Source::of_all_rows(planner, table, event),
+        written,
+        planned,
+    )
+}
+
 fn rewrite(
     planner: &Planner<'_>,
     statement: &ast::Statement,
