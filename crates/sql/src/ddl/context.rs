@@ -43,6 +43,8 @@ pub struct DdlContext<'a> {
     pub analyser: &'a dyn Analyser,
     /// From `lock_timeout`.
     pub wait: WaitPolicy,
+    /// The statement is all of its transaction.
+    pub is_alone: bool,
     /// Work on rows that the statement has left to jobs, and waits for after its commit. `None`: it must do all of it
     /// itself, because others follow it in its transaction.
     pub jobs: Option<Vec<Job>>,

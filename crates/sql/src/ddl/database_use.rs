@@ -29,7 +29,7 @@ pub(super) async fn end_sessions(d: &mut DdlContext<'_>, database: &Database) ->
         return Ok(());
     }
     // No rollback would bring them back.
-    if d.jobs.is_none() {
+    if !d.is_alone {
         let message = "DROP DATABASE cannot run inside a transaction block";
         return Err(Error::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
     }

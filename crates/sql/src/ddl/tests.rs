@@ -197,6 +197,7 @@ impl World {
                 claim: Default::default(),
                 analyser: &TinyAnalyser,
                 wait: WaitPolicy::NoWait,
+                is_alone: false,
                 jobs: None,
                 cascades: false,
             };

@@ -89,6 +89,7 @@ impl Session {
             claim,
             analyser: &analyser,
             wait,
+            is_alone,
             jobs: is_alone.then(Vec::new),
             cascades: false,
         };

@@ -120,8 +120,9 @@ impl Answer {
                     (_, None) => "delete",
                     _ => "update",
                 };
-                let old = before.map(|it| self.document(&source, &it)).transpose()?;
-                let new = after.map(|it| self.document(&source, &it)).transpose()?;
+                let [old, new] = source.images(before.as_deref(), after.as_deref())?;
+                let old = old.map(|it| self.document(&source, it)).transpose()?;
+                let new = new.map(|it| self.document(&source, it)).transpose()?;
                 let table = source.table();
                 let key = table
                     .primary_key
@@ -141,8 +142,8 @@ impl Answer {
         }
     }
 
-    fn document(&self, source: &Source, stored: &[u8]) -> Result<Pairs> {
-        let columns = source.relation.columns.iter().zip(source.row(stored)?);
+    fn document(&self, source: &Source, row: Vec<Datum>) -> Result<Pairs> {
+        let columns = source.relation.columns.iter().zip(row);
         let pairs = columns
             .map(|(column, value)| Ok((Arc::from(&*column.name), to_jsonb(&value, &self.style)?)));
         pairs.collect()

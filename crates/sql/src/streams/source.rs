@@ -85,6 +85,16 @@ impl Source {
             .is_none_or(|row| self.codec.decode_whole_row(row).is_ok())
     }
 
+    /// [`Source::row`] before and after a change.
+    pub(super) fn images(
+        &self,
+        before: Option<&[u8]>,
+        after: Option<&[u8]>,
+    ) -> Result<[Option<Row>; 2]> {
+        let row = |stored: Option<&[u8]>| stored.map(|it| self.row(it)).transpose();
+        Ok([row(before)?, row(after)?])
+    }
+
     /// The values of the relation's columns in a stored row.
     pub fn row(&self, stored: &[u8]) -> Result<Row> {
         self.codec.decode_row(stored, &self.positions)

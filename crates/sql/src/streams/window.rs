@@ -56,8 +56,7 @@ impl Event {
                 before,
                 after,
             } => {
-                let row = |stored: Option<&[u8]>| stored.map(|it| source.row(it)).transpose();
-                let (old, new) = (row(before.as_deref())?, row(after.as_deref())?);
+                let [old, new] = source.images(before.as_deref(), after.as_deref())?;
                 encoder.row(at, &source.relation, old.as_deref(), new.as_deref());
             }
             Event::Truncate { at, sources } => {
