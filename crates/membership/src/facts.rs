@@ -34,6 +34,8 @@ pub struct NodeFacts {
     pub locality: Locality,
     /// Of the program, such as `0.1.0`.
     pub version: String,
+    /// The flags that all nodes should have alike, as on a command line; empty from older programs.
+    pub common_flags: String,
     /// Of the disk that its store is on, in bytes.
     pub capacity_bytes: u64,
     /// What the store takes of it, in bytes.

@@ -187,6 +187,7 @@ pub async fn open(
     });
     let tls = listening.rpc_tls.clone();
     let mut setup = Setup::new(me.subscribe(), tls, settings.max_clock_offset, env.clone());
+    setup.has_store = true;
     setup.region = settings.locality.region().map(str::to_owned);
     setup.limits.far_delay = settings.simulated_region_delay;
     let mut stray = setup.stray.subscribe();
@@ -435,6 +436,10 @@ fn facts(store: StoreId, addresses: &Addresses, config: &Config, env: &Env) -> N
         http_address: addresses.http.clone(),
         locality: config.cluster.locality.clone(),
         version: addresses.version.clone(),
+        common_flags: format!(
+            "--gc-ttl={:?} --shard-max-bytes={} --time-until-dead={:?}",
+            config.gc_ttl, config.shard_max_bytes, config.cluster.time_until_dead
+        ),
         cores: std::thread::available_parallelism().map_or(1, usize::from) as u64,
         started_at_micros: env.clock.wall_micros(),
         ..NodeFacts::default()

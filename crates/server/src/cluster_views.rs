@@ -9,6 +9,7 @@ use node::Store;
 use node::manager::{ClusterState, EventRow, ReplicaReport};
 use sharding::key_load::Finding;
 use sql::cluster::{ClusterStatus, View};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use types::env::BoxFuture;
 use types::{Datum, Error, Release, Result, Row, SqlState, StoreId, Timestamp};
@@ -46,7 +47,7 @@ impl ClusterStatus for ClusterViews {
                 View::ScalingPolicies => scaling::policies(&store.scaling_policies().await?)?,
                 View::ScalingDecisions => scaling::decisions(&store.scaling_decisions().await?),
                 View::Balance => vec![balance(&state.await?)],
-                View::Insights => Vec::new(),
+                View::Insights => differing_flags(&facts),
                 View::Upgrade => {
                     let upgrade = store.upgrade_state().await?;
                     let texts = [upgrade.cluster_version.to_string(), upgrade.next_step()];
@@ -76,6 +77,38 @@ impl ClusterStatus for ClusterViews {
 
 fn shutting_down() -> Error {
     Error::new(SqlState::CANNOT_CONNECT_NOW, "the node is shutting down")
+}
+
+/// An insight for each flag on which nodes should agree and do not. That is no error: flags are changed node by node.
+fn differing_flags(facts: &Nodes) -> Vec<Row> {
+    let mut flags: BTreeMap<&str, BTreeMap<&str, Vec<String>>> = BTreeMap::new();
+    for (store, facts) in facts.iter() {
+        let own = facts.common_flags.split(' ');
+        for (flag, value) in own.filter_map(|it| it.split_once('=')) {
+            let nodes = flags.entry(flag).or_default().entry(value).or_default();
+            nodes.push(store.to_string());
+        }
+    }
+    flags.retain(|_, values| values.len() > 1);
+    let rows = flags.into_iter().map(|(flag, values)| {
+        let values = values
+            .iter()
+            .map(|(value, nodes)| format!("{value} at node {}", nodes.join(", ")));
+        let finding = format!(
+            "It is {}. Start all nodes with the same value.",
+            Vec::from_iter(values).join("; ")
+        );
+        let (shard, load, statement) = (Datum::Null, Datum::Null, Datum::Null);
+        vec![
+            text("differing flag"),
+            text(flag),
+            shard,
+            load,
+            text(&finding),
+            statement,
+        ]
+    });
+    rows.collect()
 }
 
 /// Over the live nodes. The imbalance is that of load for each core.

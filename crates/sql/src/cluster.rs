@@ -77,7 +77,7 @@ pub enum View {
     ScalingDecisions,
     /// One row: by which strategy shards are spread, and how evenly their load lies.
     Balance,
-    /// What the cluster cannot mend by itself. Its rows are made here.
+    /// What the cluster cannot mend by itself. Its rows are made here, but for those about nodes.
     Insights,
     /// One row: the cluster version, and what is left of an upgrade.
     Upgrade,

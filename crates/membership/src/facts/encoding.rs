@@ -33,6 +33,7 @@ const REPLICAS: u64 = 14;
 const SESSIONS: u64 = 15;
 const SLOW_SCORE: u64 = 16;
 const DISK_FULL: u64 = 17;
+const COMMON_FLAGS: u64 = 18;
 
 impl NodeFacts {
     /// A record of at most [`MAX_FACTS_BYTES`], or `None` if the texts in it are too long for that.
@@ -48,6 +49,7 @@ impl NodeFacts {
             (SQL_ADDRESS, &self.sql_address),
             (HTTP_ADDRESS, &self.http_address),
             (PROGRAM_VERSION, &self.version),
+            (COMMON_FLAGS, &self.common_flags),
         ] {
             if !text.is_empty() {
                 put_field(&mut record, name, text.as_bytes());
@@ -103,6 +105,7 @@ impl NodeFacts {
             HTTP_ADDRESS => self.http_address = value.rest_as_text()?,
             LOCALITY => self.locality = decode_locality(value)?,
             PROGRAM_VERSION => self.version = value.rest_as_text()?,
+            COMMON_FLAGS => self.common_flags = value.rest_as_text()?,
             CAPACITY_BYTES => self.capacity_bytes = value.rest_as_number()?,
             USED_BYTES => self.used_bytes = value.rest_as_number()?,
             CORES => self.cores = value.rest_as_number()?,
@@ -151,14 +154,14 @@ mod tests {
     prop_compose! {
         fn facts()(
             numbers in proptest::array::uniform9(any::<u64>()),
-            texts in proptest::array::uniform4(".{0,30}"),
+            texts in proptest::array::uniform5(".{0,30}"),
             locality in locality(),
             (draining, disk_full) in any::<(bool, bool)>(),
             started_at_micros in any::<i64>(),
         ) -> NodeFacts {
             let [store, incarnation, capacity_bytes, used_bytes, cores, leases, replicas, sessions, slow_score] =
                 numbers;
-            let [rpc_address, sql_address, http_address, version] = texts;
+            let [rpc_address, sql_address, http_address, version, common_flags] = texts;
             NodeFacts {
                 store: StoreId(store),
                 incarnation,
@@ -167,6 +170,7 @@ mod tests {
                 http_address,
                 locality,
                 version,
+                common_flags,
                 capacity_bytes,
                 used_bytes,
                 cores,

@@ -3,7 +3,7 @@
 //! ```text
 //! dials                      answers
 //!   │── TLS, both certificates ──│     if there are certificates
-//!   │── Hello ──────────────────►│     judges: protocol, version, cluster, store
+//!   │── Hello ──────────────────►│     judges: protocol, version, cluster, store, the bound on clocks
 //!   │◄───────── Welcome, Refused │     with what this side remembers of the other one
 //!   │ judges the same, and clocks over the time that Hello and Welcome took
 //!   │── Ready, Refused ─────────►│     judges clocks over the time that Welcome and Ready took, and the proof in Ready
@@ -114,6 +114,7 @@ async fn dial_as(
         let before = setup.env.clock.wall_micros();
         let mut greeting = hello(me, purpose, before).encode().to_vec();
         put_region(&mut greeting, setup);
+        put_clock_bound(&mut greeting, setup);
         talk.send(Kind::Hello, &greeting).await?;
         let welcome = talk.receive(Kind::Welcome).await?;
         let after = setup.env.clock.wall_micros();
@@ -182,7 +183,10 @@ impl Knock {
         let judged = Hello::decode_front(hello, &me.address).and_then(|(theirs, rest)| {
             note_stray(setup, me, &theirs);
             judge(me, *setup.cluster_version.borrow(), &theirs)?;
-            Ok((theirs, is_far(setup, extra(rest))))
+            let mut rest = codec::Reader::new(rest);
+            let is_far = is_far(setup, rest.bytes());
+            judge_clock_bound(setup, me, rest.bytes())?;
+            Ok((theirs, is_far))
         });
         match judged {
             Ok((peer, is_far)) => Ok(Knock { talk, peer, is_far }),
@@ -258,8 +262,38 @@ fn put_region(out: &mut Vec<u8>, setup: &Setup) {
     }
 }
 
+/// Behind the region, for which an empty one stands in.
+fn put_clock_bound(out: &mut Vec<u8>, setup: &Setup) {
+    if setup.has_store {
+        if setup.region.is_none() {
+            put_extra(out, &[]);
+        }
+        put_extra(
+            out,
+            &(setup.max_clock_offset.as_millis() as u64).to_le_bytes(),
+        );
+    }
+}
+
+/// A read lease is made longer by its giver's bound, and shorter by its holder's. Proxies and older versions tell none.
+fn judge_clock_bound(setup: &Setup, me: &Identity, theirs: Option<Bytes>) -> Result<(), Refusal> {
+    let Some(mut theirs) = theirs else {
+        return Ok(());
+    };
+    let millis = theirs.try_get_u64_le().map_err(|_| Refusal::Malformed)?;
+    let (ours, theirs) = (setup.max_clock_offset, Duration::from_millis(millis));
+    if ours.as_millis() == theirs.as_millis() {
+        return Ok(());
+    }
+    let at = me.address.clone();
+    Err(Refusal::ClockBound { ours, theirs, at })
+}
+
 fn is_far(setup: &Setup, theirs: Option<Bytes>) -> bool {
-    let both = setup.region.as_ref().zip(theirs);
+    let both = setup
+        .region
+        .as_ref()
+        .zip(theirs.filter(|it| !it.is_empty()));
     both.is_some_and(|(own, theirs)| own.as_bytes() != theirs)
 }
 

@@ -98,6 +98,14 @@ pub enum Refusal {
     StillJoining { expected: StoreId, at: String },
     #[error("the clocks are {} ms apart, more than --max-clock-offset allows ({} ms)", offset.as_millis(), most.as_millis())]
     Clock { offset: Duration, most: Duration },
+    #[error(
+        "--max-clock-offset is {ours:?} at {at} and {theirs:?} at its peer: start all nodes with the same"
+    )]
+    ClockBound {
+        ours: Duration,
+        theirs: Duration,
+        at: String,
+    },
     #[error("a node is about to start")]
     NotYet,
     #[error("{0}")]

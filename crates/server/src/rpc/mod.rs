@@ -98,6 +98,8 @@ pub struct Setup {
     pub tls: Option<RpcTls>,
     /// How far the clock of another node may be off.
     pub max_clock_offset: Duration,
+    /// It is no proxy. Leases count with that bound, so other stores must have the same.
+    pub has_store: bool,
     /// Of this node, if it names one.
     pub region: Option<String>,
     pub env: Env,
@@ -128,6 +130,7 @@ impl Setup {
             me,
             tls,
             max_clock_offset,
+            has_store: false,
             region: None,
             env,
             limits: Limits::default(),

@@ -1,6 +1,6 @@
 //! Load that no split can spread is named, to those who may know, with a statement that runs.
 
-use crate::cluster::until;
+use crate::cluster::{rpc_of, start, start_with, until};
 use crate::node::{DEADLINE, Node, state};
 use std::time::Instant;
 use tokio_postgres::Client;
@@ -83,4 +83,20 @@ async fn the_strategy_is_chosen_in_sql() {
     let unknown = client.batch_execute("SELECT phantom.set_balance_strategy('odd')");
     assert_eq!(state(&unknown.await.expect_err("there is none")), "22023");
     assert_eq!(text(&client, shown).await, "even");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_flag_that_differs_between_nodes_is_named() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let [a, b] = ["a", "b"].map(|name| folder.path().join(name));
+    let first = start(&a, "127.0.0.1:0", "");
+    let _second = start_with(&b, "127.0.0.1:0", &rpc_of(&first), &["--gc-ttl=1h"]);
+    let client = first.connect().await;
+    let from = "FROM phantom.insights WHERE kind = 'differing flag'";
+    until(&client, &format!("SELECT count(*) {from}"), 1).await;
+    let found = text(&client, &format!("SELECT object || ': ' || finding {from}")).await;
+    assert!(
+        found.starts_with("--gc-ttl: It is 14400s at node 1; 3600s at node 2."),
+        "{found}"
+    );
 }

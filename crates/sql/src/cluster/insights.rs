@@ -49,6 +49,7 @@ pub(super) fn columns() -> Vec<(&'static str, SqlType)> {
 }
 
 pub(super) async fn rows(cluster: &dyn ClusterStatus, ctx: &StatementContext) -> Result<Vec<Row>> {
+    let of_nodes = cluster.rows(super::View::Insights).await?;
     let findings = cluster.findings().await?;
     let rows = findings.iter().filter_map(|finding| {
         let place = place(ctx, &finding.hotspot.key)?;
@@ -66,7 +67,7 @@ pub(super) async fn rows(cluster: &dyn ClusterStatus, ctx: &StatementContext) ->
             insight.statement.as_deref().map_or(Datum::Null, text),
         ])
     });
-    Ok(rows.collect())
+    Ok(rows.chain(of_nodes).collect())
 }
 
 /// `None`: it is of no table of this database.

@@ -119,6 +119,7 @@ struct Like {
     store: Option<u64>,
     tls: Option<RpcTls>,
     clock_shift: Duration,
+    clock_bound: Duration,
     limits: Limits,
     region: Option<&'static str>,
 }
@@ -129,6 +130,7 @@ fn store(id: u64) -> Like {
         store: Some(id),
         tls: None,
         clock_shift: Duration::ZERO,
+        clock_bound: Duration::from_millis(500),
         limits: patient(),
         region: None,
     }
@@ -173,7 +175,8 @@ impl TestNode {
         let mut env = crate::env::real();
         let shift = i64::try_from(like.clock_shift.as_micros()).expect("a small shift");
         env.clock = Arc::new(ShiftedClock(env.clock, AtomicI64::new(shift)));
-        let mut setup = Setup::new(me.subscribe(), like.tls, Duration::from_millis(500), env);
+        let mut setup = Setup::new(me.subscribe(), like.tls, like.clock_bound, env);
+        setup.has_store = true;
         setup.limits = like.limits;
         setup.region = like.region.map(str::to_owned);
         let transport = RpcTransport::new(setup);

@@ -111,6 +111,25 @@ async fn a_copied_folder() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_bound_on_clocks() {
+    let usual = TestNode::start(store(1)).await;
+    for (like, region) in [(joining(), None), (store(2), Some("east"))] {
+        let clock_bound = Duration::from_millis(250);
+        let other = TestNode::start(Like {
+            clock_bound,
+            region,
+            ..like
+        })
+        .await;
+        let why = unsent(other.call_address(&usual.address(), "hello").await);
+        assert!(
+            why.contains("is 500ms at") && why.contains("250ms"),
+            "{why}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_clock_that_is_off() {
     let right = TestNode::start(store(1)).await;
     let fast = TestNode::start(Like {
