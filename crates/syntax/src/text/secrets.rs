@@ -48,7 +48,7 @@ pub(super) fn without_backup_options(sql: &str) -> Cow<'_, str> {
         parts.any(|part| part.eq_ignore_ascii_case(word.as_bytes()))
     };
     // All other texts must cost next to nothing.
-    if !sql.contains(":/") || !(has("backup") || has("restore")) {
+    if !(sql.contains(":/") || has("passphrase")) || !(has("backup") || has("restore")) {
         return Cow::Borrowed(sql);
     }
     let Ok((tokens, _)) = tokens(sql) else {
@@ -70,6 +70,11 @@ pub(super) fn without_backup_options(sql: &str) -> Cow<'_, str> {
             has_options |= is_word(&before, "with");
             let is_value = has_options
                 && (before.kind == T::Symbol(Symbol::Equal) || is_word(&before, "passphrase"));
+            // A location without its quotes may be any number of tokens.
+            if token.kind != T::String && token.text(sql).contains(':') {
+                shown.push_str(&sql[copied..token.start()]);
+                return Cow::Owned(shown + HIDDEN);
+            }
             let hidden = match token.kind {
                 T::String if !has_options => {
                     format!("'{}'", shown_location(token.text(sql).trim_matches('\'')))
@@ -172,6 +177,12 @@ mod tests {
             (
                 "DROP BACKUP 'a' IN 's3://b?token=k'",
                 "DROP BACKUP 'a' IN 's3://b'",
+            ),
+            ("BACKUP TO \"az://c?sas=k\"", "BACKUP TO '***'"),
+            ("BACKUP TO az://c?sas=k", "BACKUP TO az'***'"),
+            (
+                "BACKUP TO '/a' WITH (passphrase = \"p\")",
+                "BACKUP TO '/a' WITH (passphrase = '***')",
             ),
             ("SELECT 'http://backup?a'", "SELECT 'http://backup?a'"),
         ] {
