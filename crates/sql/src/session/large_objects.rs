@@ -13,8 +13,10 @@ const INV_WRITE: i64 = 0x2_0000;
 const INV_READ: i64 = 0x4_0000;
 /// Descriptors of one transaction. Each may hold a snapshot.
 const MAX_OPEN: usize = 1 << 16;
-/// Numbers that are tried for a new object. Only those that clients have chosen themselves can be taken.
-const MAX_NUMBERS_TRIED: usize = 1 << 20;
+/// Numbers that are tried for a new object. After a restart or a restore the next ones may be taken, millions in a row. So each
+/// step is twice as long as the one before, up to 2²⁰, and all tries go around all numbers once.
+const MAX_NUMBERS_TRIED: usize = 1 << 12;
+const MAX_DOUBLINGS: usize = 20;
 /// What one call reads, in bytes: the longest value.
 const MAX_READ_BYTES: u64 = 0x3fff_fffb;
 
@@ -212,12 +214,12 @@ impl Session {
     ) -> Result<LargeObject> {
         let (database, owner) = (self.database_oid, ctx.settings.authority.role);
         let numbers = i64::from(ObjectId::MAX - FIRST_USER_OBJECT_ID);
-        for _ in 0..MAX_NUMBERS_TRIED {
+        for tried in 0..MAX_NUMBERS_TRIED {
             ctx.pace().await?;
             let oid = match wanted {
                 0 => {
-                    FIRST_USER_OBJECT_ID
-                        + ctx.row_ids.take(1).await?.rem_euclid(numbers) as ObjectId
+                    let first = ctx.row_ids.take(1 << tried.min(MAX_DOUBLINGS)).await?;
+                    FIRST_USER_OBJECT_ID + first.rem_euclid(numbers) as ObjectId
                 }
                 wanted => wanted,
             };
