@@ -447,6 +447,23 @@ impl<'a> RowView<'a> {
         }
     }
 
+    /// In `copy`, which has this row's bytes, replaces the value of a column that is neither NULL nor absent by one as long.
+    pub fn overwrite(&self, i: usize, datum: &Datum, copy: &mut [u8]) -> Result<()> {
+        let (sql_type, mut new) = (self.sql_type(i)?, Vec::new());
+        encode_value(datum, sql_type, &mut new)?;
+        let start = match self.layout.slots[i] {
+            Slot::Fixed(offset) => HEADER_LEN + self.bitmap.len() + offset as usize,
+            Slot::Variable(n) => match self.offset(n as usize) {
+                Some(end) if self.bytes(i)?.len() == new.len() => {
+                    copy.len() - self.variable.len() + end - new.len()
+                }
+                _ => return Err(mismatch(datum, sql_type)),
+            },
+        };
+        copy[start..start + new.len()].copy_from_slice(&new);
+        Ok(())
+    }
+
     /// All columns, absent ones as NULL.
     pub fn to_row(&self) -> Result<Vec<Datum>> {
         let mut row = Vec::with_capacity(self.len());

@@ -6,6 +6,7 @@
 //! - What a single table needs (its schema, types, routines) must be there. Types must store their values as they did, functions give what they
 //!   gave, and the relations that policies read have the same columns.
 
+use super::exchange::Exchange;
 use super::renumbering::renumbered;
 use super::request::{Object, RestoreRequest};
 use super::selection::{Selection, no_database};
@@ -40,6 +41,8 @@ pub(super) struct Binding {
     pub descriptors: Vec<Descriptor>,
     /// Schemas of empty databases, which the backup does not have.
     pub removed: Vec<Descriptor>,
+    /// For the tables of [`Selection::naming`].
+    pub exchange: Exchange,
     pub notes: Vec<String>,
 }
 
@@ -49,8 +52,11 @@ impl Reserved {
         (self.data + place as u32) | (table.data_id & FIRST_SEPARATE_TABLE_ID)
     }
 
-    /// Gives one of the selection's tables its new data id.
-    pub fn move_rows(self, selection: &Selection, table: &mut Table) {
+    /// Gives one of the selection's tables its new data id, and changes what it says of its rows.
+    pub fn move_rows(self, selection: &Selection, table: &mut Table, exchange: &Exchange) {
+        if let Some(naming) = selection.naming.get(&table.data_id) {
+            naming.change_missing(table, exchange);
+        }
         let place = (selection.tables).partition_point(|it| it.data_id < table.data_id);
         let data_id = self.data_id(place, table);
         for index in &mut table.indexes {
@@ -76,6 +82,9 @@ impl Binding {
             ids: ids.collect(),
             ..Binding::default()
         };
+        for note in &selection.notes {
+            binding.note(note.clone());
+        }
         let mut descriptors = selection.descriptors.clone();
         match &request.object {
             Object::Table { into, .. } => {
@@ -94,11 +103,14 @@ impl Binding {
                 None => binding.note(format!("Role \"{}\" was made, without login.", role.name)),
             }
         }
+        if !selection.naming.is_empty() {
+            binding.exchange = binding.by_names(selection, &request.object, here);
+        }
         let first_row_id = ids::next_row_id(|key| selection.rows.get(key).cloned());
         let roles = selection.roles.iter().cloned().map(Descriptor::Role);
         for mut descriptor in descriptors.into_iter().chain(roles) {
             if let Descriptor::Table(table) = &mut descriptor {
-                reserved.move_rows(selection, table);
+                reserved.move_rows(selection, table, &binding.exchange);
                 table.first_row_id = first_row_id;
             }
             descriptor = renumbered(&descriptor, &selection.catalog, &mut |id| binding.id(id))?;
@@ -130,6 +142,25 @@ impl Binding {
         let is_database = |it: &&Descriptor| matches!(it, Descriptor::Database(_));
         let databases = self.descriptors.iter().filter(is_database);
         databases.map(descriptor_oid).collect()
+    }
+
+    /// Rows may name what no definition needs. As with a dump, they mean what has that name here: those of a table's copy, its original.
+    fn by_names(&self, selection: &Selection, object: &Object, here: &Catalog) -> Exchange {
+        let (there, mut ids) = (&selection.catalog, self.ids.clone());
+        for role in there.roles() {
+            ids.extend(here.role_by_name(&role.name).map(|it| (role.oid, it.oid)));
+        }
+        if let (Object::Table { into, .. }, Some(first)) = (object, selection.tables.first()) {
+            let known = ids_by_name(here, *into);
+            let arrays = |catalog: &Catalog, oid| Some(catalog.named_type(oid)?.type_oids().1);
+            for (old, name) in names(there, first.database) {
+                if let Some(new) = known.get(&name) {
+                    ids.insert(old, *new);
+                    ids.extend(arrays(there, old).zip(arrays(here, *new)));
+                }
+            }
+        }
+        Exchange::new(&ids, there)
     }
 
     fn find(&mut self, old: ObjectId, found: ObjectId) {
@@ -206,8 +237,7 @@ impl Binding {
         let own = BTreeSet::from_iter(descriptors.iter().map(descriptor_oid));
         let mut outside = names(there, first.database);
         outside.retain(|oid, _| !own.contains(oid));
-        let known = names(here, into).into_iter().map(|(oid, name)| (name, oid));
-        let known = BTreeMap::from_iter(known);
+        let known = ids_by_name(here, into);
         let (mut needed, mut of_policies) = (BTreeSet::new(), BTreeSet::new());
         for descriptor in descriptors {
             if let Descriptor::Table(table) = descriptor {
@@ -381,6 +411,11 @@ fn names(catalog: &Catalog, database: ObjectId) -> BTreeMap<ObjectId, String> {
         }
     }
     all
+}
+
+fn ids_by_name(catalog: &Catalog, database: ObjectId) -> BTreeMap<String, ObjectId> {
+    let all = names(catalog, database).into_iter();
+    all.map(|(oid, name)| (name, oid)).collect()
 }
 
 /// Whether values that were stored as of type `then` mean the same as of type `now`.

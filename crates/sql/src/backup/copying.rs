@@ -4,6 +4,7 @@
 //! before the commit, so rows need no locks.
 
 use super::binding::{Binding, Reserved};
+use super::exchange::Exchange;
 use super::format::Record;
 use super::places::Places;
 use super::renumbering::renumbered;
@@ -29,6 +30,8 @@ pub(crate) struct Copied {
     pub descriptors: Vec<Descriptor>,
     /// The roles that have default privileges in the copy, with only those.
     pub roles: Vec<Role>,
+    /// How it differs from its template.
+    pub notes: Vec<String>,
 }
 
 /// Writes rows, index entries, large objects and the states of sequences, as `view` shows those of `template`.
@@ -49,12 +52,13 @@ pub(crate) async fn copy_database(
         ids: own_ids.into_iter().zip(objects..).collect(),
         ..Binding::default()
     };
+    binding.exchange = Exchange::new(&binding.ids, &selection.catalog);
     let mut roles = Vec::new();
     let of_roles = selection.roles.iter().cloned().map(Descriptor::Role);
     for mut descriptor in selection.descriptors.iter().cloned().chain(of_roles) {
         ctx.pause().await?;
         if let Descriptor::Table(table) = &mut descriptor {
-            reserved.move_rows(&selection, table);
+            reserved.move_rows(&selection, table, &binding.exchange);
         }
         match renumbered(&descriptor, &selection.catalog, &mut |id| binding.id(id))? {
             Descriptor::Role(role) if role.default_acls.is_empty() => {}
@@ -82,6 +86,7 @@ pub(crate) async fn copy_database(
     Ok(Copied {
         descriptors: binding.descriptors,
         roles,
+        notes: selection.notes.clone(),
     })
 }
 

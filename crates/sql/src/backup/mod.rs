@@ -22,7 +22,7 @@
 //! `format` and `archive` say what a location holds; `writing` fills it from `sources`. `selection` finds what a restore is about, `binding` what
 //! that becomes in this cluster (by `renumbering`), and `restoring` brings it there (`places`). `ledger` has the rows that tell of all this,
 //! `worker` takes their steps, `schedules` starts backups, `retention` deletes them, and `standing` sums them up for metrics.
-//! `copying` makes one database of another without files.
+//! `copying` makes one database of another without files. `naming` finds the ids of objects in rows, and `exchange` has their new ones.
 //!
 //! # What it does not do
 //! One node reads and writes all files of a job. Sagas, replication slots, the states of replicated tables and statistics are left out.
@@ -30,9 +30,11 @@
 mod archive;
 mod binding;
 mod copying;
+mod exchange;
 mod format;
 pub(crate) mod ledger;
 mod location;
+mod naming;
 mod places;
 mod renumbering;
 pub(crate) mod request;

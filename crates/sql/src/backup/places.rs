@@ -1,7 +1,8 @@
 //! Where the records of a backup go in the cluster that restores them.
 
 use super::binding::{Binding, Reserved};
-use super::format::{Part, Record, part_of};
+use super::exchange::Exchange;
+use super::format::{Part, Record, digest, part_of};
 use super::selection::{Replay, Selection};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{ObjectId, PRIMARY_INDEX_ID, Table};
@@ -9,7 +10,7 @@ use crate::catalog::store::BOOTSTRAP_ROLE_OID;
 use crate::large_objects;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use txn::kv::Write;
+use txn::kv::{Key, Value, Write};
 use txn::{FreshBuilder, FreshRows, Transaction};
 use types::{Error, Result, key};
 
@@ -20,6 +21,8 @@ pub(super) struct Places {
     /// For large objects, by the ids in the backup.
     pub databases: BTreeMap<ObjectId, ObjectId>,
     roles: BTreeMap<ObjectId, ObjectId>,
+    exchange: Exchange,
+    reversed: Exchange,
 }
 
 /// The writes of one file: the values for tables, and all others.
@@ -51,6 +54,8 @@ impl Places {
                 .filter(|(_, new)| restored.contains(new))
                 .collect(),
             roles: roles.collect(),
+            exchange: binding.exchange.clone(),
+            reversed: binding.exchange.reversed(),
         }
     }
 
@@ -63,15 +68,28 @@ impl Places {
         has_index(&tables[place], index).then(|| self.reserved.data_id(place, &tables[place]))
     }
 
+    /// Of a restored row or index entry as the backup has it, under this data id.
+    pub fn digest(&self, data_id: u32, key: &Key, value: &Value) -> u64 {
+        let Some(naming) = self.selection.naming.get(&data_id) else {
+            return digest(key, value);
+        };
+        let (key, value) = naming.changed((key.clone(), Some(value.clone())), &self.reversed);
+        digest(&key, &value.unwrap_or_default())
+    }
+
     pub fn batch(&self, records: Vec<Record>, replay: &mut Replay) -> Result<Batch> {
         let (mut fresh, mut others) = (FreshBuilder::default(), Vec::new());
-        for record in records.into_iter().filter(|record| replay.counts(record)) {
+        for mut record in records.into_iter().filter(|record| replay.counts(record)) {
             let part = part_of(&record.key);
             if part.0 == large_objects::DATA_ID {
                 let owner = |old| self.roles.get(&old).copied().unwrap_or(BOOTSTRAP_ROLE_OID);
                 let write = (record.key, record.value);
                 others.extend(large_objects::moved(write, &self.databases, owner)?);
             } else if let Some(data_id) = self.data_id(part) {
+                if let Some(naming) = self.selection.naming.get(&part.0) {
+                    let write = (record.key, record.value);
+                    (record.key, record.value) = naming.changed(write, &self.exchange);
+                }
                 let (prefix, rest) = (key::table_prefix(data_id), &record.key[size_of::<u32>()..]);
                 let Some(value) = record.value else {
                     others.push(([&prefix[..], rest].concat().into(), None));

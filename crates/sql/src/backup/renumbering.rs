@@ -2,7 +2,7 @@
 //!
 //! Ids stand in many fields, in copies of types, and in the texts of expressions. All are found in the descriptor's JSON, by the names
 //! of the fields that they stand under. **A new field that holds an id must be named here.** Rows hold none, but for values of
-//! `oid` and its kin, which are data.
+//! `oid`, which are data, and of `regclass` and its kin ([`super::naming`]).
 
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{Descriptor, FIRST_USER_OBJECT_ID, ObjectId};

@@ -5,7 +5,7 @@
 
 use super::archive::Archive;
 use super::binding::{Binding, Reserved, claims, not_empty};
-use super::format::{DataFile, Index, Part, digest, time_text};
+use super::format::{DataFile, Index, Part, time_text};
 use super::ledger::{self, Entry, Task, WAIT};
 use super::places::{Places, has_index};
 use super::request::RestoreRequest;
@@ -57,6 +57,9 @@ pub(super) struct Plan {
     /// Those that are restored, by their ids in this cluster.
     databases: Vec<ObjectId>,
     has_large_objects: bool,
+    /// The digest of [`Binding::exchange`], which must be the same for all files.
+    #[serde(default)]
+    exchange: u64,
 }
 
 /// See the module.
@@ -122,6 +125,11 @@ impl Restoring {
             None => reserve(instance, &selection).await?,
         };
         let (binding, here) = bind(instance, &selection, request, reserved).await?;
+        let exchange = binding.exchange.digest();
+        if !selection.naming.is_empty() && restore.plan.iter().any(|it| it.exchange != exchange) {
+            let message = "objects that the restored rows may name were made or dropped meanwhile";
+            return Err(Error::new(SqlState::OBJECT_IN_USE, message).hint("Restore again."));
+        }
         if restore.plan.is_none() {
             prepare(instance, &binding, &here, txn).await?;
             restore.plan = Some(Plan {
@@ -133,6 +141,7 @@ impl Restoring {
                     .is_empty(),
                 backup,
                 reserved,
+                exchange,
             });
         }
         let places = Places::new(&selection, reserved, &binding, &here);
@@ -193,9 +202,13 @@ impl Restoring {
         let scope = ReadScope::Spans(std::slice::from_ref(&span));
         let at = instance.coordinator.read_timestamp(scope).await?;
         let view = streams::view(instance, at);
+        let (places, data_id) = (Arc::clone(&self.places), table.data_id);
         let read = async move {
             let page = view.scan(span, false, PAGE_ROWS, PAGE_BYTES).await?;
-            let digests = page.rows.iter().map(|(key, value, _)| digest(key, value));
+            let digests = page
+                .rows
+                .iter()
+                .map(|it| places.digest(data_id, &it.0, &it.1));
             let bytes: usize = page.rows.iter().map(|it| it.0.len() + it.1.len()).sum();
             Ok((digests.fold(0, u64::wrapping_add), bytes, page.resume))
         };

@@ -3,6 +3,7 @@
 use super::archive::Archive;
 use super::format::{Record, Summary, time_text};
 use super::invalid;
+use super::naming::Naming;
 use super::renumbering::renumbered;
 use super::request::{Object, RestoreRequest};
 use crate::catalog::descriptor::*;
@@ -36,6 +37,10 @@ pub(super) struct Selection {
     pub object_ids: Vec<ObjectId>,
     /// By data id, the tables among the descriptors.
     pub tables: Vec<Table>,
+    /// The same of those whose rows get other object ids.
+    pub naming: BTreeMap<u32, Naming>,
+    /// What does not come back as it was, in sentences.
+    pub notes: Vec<String>,
 }
 
 impl Replay {
@@ -141,7 +146,7 @@ impl Selection {
         }));
         let mut descriptors =
             Vec::from_iter(chosen.iter().filter_map(|it| catalog.descriptor(*it)));
-        let mut tables = Vec::new();
+        let (mut tables, mut notes) = (Vec::new(), Vec::new());
         for descriptor in &mut descriptors {
             if let Descriptor::Database(database) = descriptor {
                 database.lesser.retain(|it| {
@@ -150,7 +155,7 @@ impl Selection {
                 });
             }
             if let Descriptor::Table(table) = descriptor {
-                at_rest(table);
+                at_rest(table, &mut notes);
                 table.partition.take_if(|_| Some(table.oid) == root);
                 if Some(table.oid) == root {
                     table.inheritance.parents.clear();
@@ -186,7 +191,9 @@ impl Selection {
             descriptors,
             roles,
             object_ids: ids.into_iter().collect(),
+            naming: Naming::of(&tables, &mut notes)?,
             tables,
+            notes,
         })
     }
 }
@@ -218,11 +225,33 @@ fn with_parts(
 }
 
 /// Leaves out what jobs were doing to a table, which nobody would finish, and what ties it to its cluster.
-fn at_rest(table: &mut Table) {
+fn at_rest(table: &mut Table, notes: &mut Vec<String>) {
     table.successor = None;
     (table.streamed.rewritten, table.streamed.replicated) = (None, None);
     if table.partitioning.is_none() {
-        (table.indexes).retain(|index| !index.becomes_primary && (index.valid || !index.ready));
+        // The index that one was to replace is whole.
+        (table.indexes).retain(|index| index.vector().is_none_or(|it| it.replaces.is_none()));
+        table.indexes.retain_mut(|index| {
+            if !index.becomes_primary && (index.valid || !index.ready) {
+                return true;
+            }
+            // This is also how REINDEX has an old one. It stays as after a failed build, without the entries that it had so far.
+            let stays = index.kind == IndexKind::Inverted && table.next_index_id < u16::MAX;
+            if stays {
+                (index.id, index.ready) = (table.next_index_id, false);
+                table.next_index_id += 1;
+            }
+            let fate = if stays {
+                "needs REINDEX"
+            } else {
+                "was left out"
+            };
+            notes.push(format!(
+                "Index \"{}\" was being built, and {fate}.",
+                index.name
+            ));
+            stays
+        });
     }
     for index in &mut table.indexes {
         if let IndexKind::Vector(vector) = &mut index.kind {

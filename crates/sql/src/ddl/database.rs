@@ -146,6 +146,7 @@ async fn copy(d: &mut DdlContext<'_>, made: Database, template: &Database) -> Re
         }
         d.put_unchecked(descriptor)?;
     }
+    copied.notes.into_iter().for_each(|note| d.notice(note));
     for role in copied.roles {
         let mut changed = (*d.lock_role(role.oid).await?).clone();
         // Without those of databases that are gone.

@@ -248,7 +248,7 @@ pub fn show(oid: u32, from: &SqlType, catalog: &Catalog, settings: &ExprSettings
 }
 
 /// Whether the object is in a database to which the role may not connect. Names of other databases are shown, since the rows of a
-/// copy still have the ids of its template.
+/// copy may still have the ids of its template.
 fn is_closed(oid: u32, catalog: &Catalog, settings: &ExprSettings) -> bool {
     let home = catalog.other_home(oid, settings.authority.database);
     home.is_some_and(|home| {

@@ -2,6 +2,7 @@
 
 mod faults;
 mod metrics;
+mod names;
 mod retention;
 mod templates;
 

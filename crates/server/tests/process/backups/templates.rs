@@ -102,3 +102,26 @@ async fn who_may_copy_drop_and_enter_a_database() {
     assert_eq!(ask(&connect(&node, "b").await, "TABLE given").await, "1");
     assert!((refusal(&connect(&node, "c").await, "TABLE given").await).starts_with("42P01"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_index_is_not_lost_because_it_was_being_rebuilt() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let node = node(folder.path(), "1");
+    let (admin, builder) = (node.connect().await, node.connect().await);
+    let setup = "CREATE FUNCTION held(n int) RETURNS int IMMUTABLE LANGUAGE plpgsql
+            AS 'BEGIN PERFORM pg_advisory_xact_lock(1); RETURN n; END';
+        CREATE TABLE t AS SELECT generate_series(1, 4100) AS n;
+        CREATE INDEX terms ON t USING gin ((ARRAY[held(n)])) WHERE n = 1;
+        SELECT pg_advisory_lock(1)";
+    ask(&admin, setup).await;
+    let is_valid = "SELECT indisvalid FROM pg_index WHERE indexrelid = 'terms'::regclass";
+    tokio::join!(ask(&builder, "REINDEX INDEX terms"), async {
+        until(&admin, is_valid, "f").await;
+        ask(&admin, "CREATE DATABASE copy TEMPLATE phantom").await;
+        ask(&admin, "SELECT pg_advisory_unlock(1)").await;
+    });
+    let copy = connect(&node, "copy").await;
+    assert_eq!(ask(&copy, is_valid).await, "f");
+    ask(&copy, "REINDEX INDEX terms").await;
+    assert_eq!(ask(&copy, is_valid).await, "t");
+}
