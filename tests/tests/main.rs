@@ -33,6 +33,7 @@ mod shaken;
 mod slt;
 mod spread;
 mod stage;
+mod survivors;
 mod tenants;
 mod two_phase;
 mod upserts;

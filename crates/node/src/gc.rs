@@ -1,7 +1,7 @@
 //! Removes history that nobody can read any more.
 //!
 //! The *threshold* is the oldest timestamp that can still be read: now minus `gc_ttl`, but never above the
-//! oldest open snapshot, nor above the safe timestamp. Versions that were superseded at or below it
+//! oldest open snapshot, the safe timestamp or the recovery point. Versions that were superseded at or below it
 //! are removed. Reads below it are refused.
 //!
 //! A sweep goes through `history` in small steps with pauses, so that it takes a few percent of a core
@@ -12,6 +12,7 @@
 //! of the history after a restart with a longer `gc_ttl`.
 
 use crate::inbox::Ended;
+use crate::recovery::recoverable_shards;
 use crate::registry::Registry;
 use admission::Chore;
 use bytes::Bytes;
@@ -22,7 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use storage::gc::Sweep;
-use storage::{Engine, Keyspace};
+use storage::{Engine, Keyspace, WriteBatch};
 use tokio::sync::watch;
 use types::env::Spawn;
 use types::{Result, SqlState, Timestamp};
@@ -44,6 +45,11 @@ pub(crate) fn swept(engine: &dyn Engine) -> storage::Result<Timestamp> {
     let damaged = |_| storage::Error::Corrupt("the record of the last sweep is damaged".to_owned());
     let bytes = record[..].try_into().map_err(damaged)?;
     Ok(Timestamp(u64::from_be_bytes(bytes)))
+}
+
+pub(crate) fn put_swept(threshold: Timestamp, batch: &mut WriteBatch) {
+    let record = Bytes::copy_from_slice(&threshold.0.to_be_bytes());
+    batch.put(Keyspace::Raft, SWEPT_KEY, record);
 }
 
 pub(crate) struct Collector {
@@ -93,6 +99,8 @@ impl Collector {
     /// One pass. Returns its threshold.
     pub(crate) async fn sweep(&self, ended: &watch::Receiver<Ended>) -> Result<Timestamp> {
         let threshold = self.raise_threshold();
+        let point = &self.registry.recovery_point;
+        point.give_up_below(&*self.shards.engine, threshold)?;
         let mut sweep = Sweep::default();
         let mut is_recorded = false;
         loop {
@@ -100,9 +108,7 @@ impl Collector {
             let removes = !step.batch.is_empty() || !step.tombstones.is_empty();
             if removes && !std::mem::replace(&mut is_recorded, true) {
                 let before = self.shards.swept.fetch_max(threshold.0, Ordering::SeqCst);
-                let record = Bytes::copy_from_slice(&before.max(threshold.0).to_be_bytes());
-                step.batch
-                    .put(Keyspace::Raft, Bytes::from_static(SWEPT_KEY), record);
+                put_swept(threshold.max(Timestamp(before)), &mut step.batch);
             }
             if !step.batch.is_empty() {
                 match self.shards.engine.write(step.batch) {
@@ -135,7 +141,10 @@ impl Collector {
         let bound = old.min(safe);
         let choosing = Timestamp(self.last_bound.swap(bound.0, Ordering::SeqCst));
         let oldest = self.shards.replicas.shared.oldest_snapshot(choosing);
-        let threshold = bound.min(oldest.unwrap_or(Timestamp::MAX));
+        // A survivor may wait for its peers for longer than `gc_ttl`.
+        let point = self.registry.recovery_point.get();
+        let point = point.filter(|_| recoverable_shards(&self.shards.replicas).is_some());
+        let threshold = oldest.into_iter().chain(point).fold(bound, Timestamp::min);
         let before = self
             .shards
             .gc_threshold

@@ -7,6 +7,7 @@
 //! - [`observe`]: what a store shows of its replicas to whoever checks it.
 //! - [`scrub`]: reads all that is on the disk, so that damage is found early.
 //! - [`health`]: whether the store is fit to lead.
+//! - [`recovery`]: makes a cluster of the one store that is left.
 //! - [`gc`]: removes history that nobody can read.
 //!
 //! Invariant: everything that waits, does so through [`types::env::Env`], so the simulator runs this
@@ -29,6 +30,7 @@ pub mod observe;
 mod outbox;
 mod peer;
 mod prompt;
+pub mod recovery;
 mod registry;
 mod replica_record;
 mod report;

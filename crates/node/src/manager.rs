@@ -18,6 +18,7 @@
 //! - `operator`: what people ask for, and why it may not be done.
 //! - `scaling`: policies that add and remove nodes.
 //! - `status`: how all of it stands, for people.
+//! - `recovery_points`: up to when a store has all commits of all shards.
 //! - `strays`: replicas that have not heard that they were removed.
 //! - `joining`: how a node without a name becomes a member, and finds the others again when it restarts.
 
@@ -33,6 +34,7 @@ mod merges;
 mod operator;
 mod pace;
 mod questions;
+mod recovery_points;
 mod rounds;
 mod rules;
 mod scaling;
@@ -52,6 +54,7 @@ pub use merges::Merge;
 pub use scaling::PolicyRow;
 pub use shards::Split;
 pub use status::{ClusterState, Placing};
+pub(crate) use system::recovery::{rows_of_survivor, shards_here};
 pub use system::scaling::{DecisionRow, Outcome};
 pub use system::{Addresses, EventRow, MoveRow, NodeRow};
 pub use upgrade::Upgrade;

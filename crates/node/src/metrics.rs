@@ -8,6 +8,8 @@ pub(crate) struct ManagerMetrics {
     pub(crate) in_charge: Gauge,
     /// One look at all nodes, and what follows from it.
     pub(crate) round_seconds: Histogram,
+    /// Of this node, wherever the manager runs: Unix seconds, or 0.
+    pub(crate) recovery_point: Gauge,
     moves_done: Counter,
     moves_failed: Counter,
 }
@@ -19,6 +21,7 @@ impl ManagerMetrics {
         ManagerMetrics {
             in_charge: gauge!("phantomdb_manager_in_charge"),
             round_seconds: histogram!("phantomdb_manager_round_seconds"),
+            recovery_point: gauge!("phantomdb_recovery_point_timestamp_seconds"),
             moves_done: moves("done"),
             moves_failed: moves("failed"),
         }

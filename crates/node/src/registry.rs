@@ -5,6 +5,7 @@ use crate::health::Health;
 use crate::inbox::{Ended, Inbox, Request};
 use crate::lives::Lives;
 use crate::observe::Observer;
+use crate::recovery::RecoveryPoint;
 use shard::{LockManager, Metrics, Proposal, Replicas, Shared, StoreLoop};
 use sharding::ShardId;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -18,6 +19,7 @@ pub(crate) struct Registry {
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) health: Health,
     pub(crate) lives: Lives,
+    pub(crate) recovery_point: RecoveryPoint,
     pub(crate) deposed: Arc<Deposed>,
     /// The time of all pieces of copies that have left this store and were taken, with their rests.
     pub(crate) copying_nanos: AtomicU64,
@@ -44,6 +46,7 @@ impl Registry {
             inbox,
             health: Health::new(offset_millis),
             lives: Lives::default(),
+            recovery_point: RecoveryPoint::default(),
             deposed: Arc::default(),
             copying_nanos: AtomicU64::new(0),
             is_leaving: AtomicBool::new(false),

@@ -77,6 +77,8 @@ pub struct Options {
     pub batch_writes: usize,
     /// How large commits are cut into entries of the log.
     pub parts: PartOptions,
+    /// Whether the store notes to where it can be recovered alone: see [`crate::recovery`]. A server's does.
+    pub keeps_recovery_point: bool,
     /// A known bug, acknowledging what is not on disk, to prove that the simulator finds it.
     pub broken_skip_sync: bool,
     /// A known bug, commits that do not wait for holders of read leases, to prove that the simulator finds it.
@@ -105,6 +107,7 @@ impl Default for Options {
             max_clock_offset: Duration::from_millis(500),
             batch_writes: BATCH_WRITES,
             parts: PartOptions::default(),
+            keeps_recovery_point: false,
             broken_skip_sync: false,
             broken_skip_readers: false,
             broken_skip_offset: false,
@@ -181,6 +184,7 @@ impl Store {
         let (identity, version) = Identity::load(&*engine)?
             .ok_or_else(|| Error::corrupt("the store does not know which one it is"))?;
         crate::identity::check_version(version)?;
+        crate::recovery::check_ended(&*engine)?;
         let metrics = Arc::new(Metrics::new());
         let promises = liveness_record::load(&*engine)?;
         let wakes_at = promises.clock_floor();
@@ -220,6 +224,7 @@ impl Store {
             Arc::clone(&transport),
             &registry,
         );
+        registry.recovery_point.load(&*engine, time.peek())?;
         let lives = &registry.lives;
         lives.begin(&*engine, &*env.rng, liveness.asked())?;
         if options.broken_trust_copies {
@@ -314,6 +319,10 @@ impl Store {
             transport,
             env: env.clone(),
         }));
+        if options.keeps_recovery_point {
+            let keeping = Arc::clone(&manager).keep_recovery_point();
+            env.spawn.spawn("recovery-point", Box::pin(keeping));
+        }
         gateway.read_map_from({
             let manager = Arc::downgrade(&manager);
             Box::new(move || {

@@ -44,7 +44,7 @@ pub enum Command {
     /// See the nodes of a cluster, drain them, remove or replace them
     #[command(subcommand)]
     Node(NodeCommand),
-    /// See how a cluster stands
+    /// See how a cluster stands; recover it from one node
     #[command(subcommand)]
     Cluster(ClusterCommand),
     /// See sagas and their stories; retry or cancel one
@@ -418,6 +418,8 @@ pub enum ClusterCommand {
         #[arg(long)]
         check: bool,
     },
+    /// Make a cluster of one stopped node, when most others are lost for good; the last commits are lost
+    Recover(crate::operate::RecoverArgs),
 }
 
 #[derive(Clone, Debug, Subcommand)]

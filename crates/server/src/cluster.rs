@@ -273,6 +273,7 @@ pub async fn open(
 
     let options = node::Options {
         gc_ttl: config.gc_ttl,
+        keeps_recovery_point: true,
         locks: node::LockLimits {
             table_bytes: config.lock_memory_bytes(),
             ..Default::default()
@@ -295,6 +296,7 @@ pub async fn open(
         },
         ..node::Options::default()
     };
+    let was_recovered = node::recovery::was_recovered(&*engine).map_err(StartError::Open)?;
     let store = Store::open(engine, env.clone(), Arc::clone(&transport), options)
         .map_err(StartError::Open)?;
     let mut known_version = store.known_version();
@@ -345,6 +347,7 @@ pub async fn open(
         .map_err(StartError::Open)?;
     // A restart does not settle the doubt.
     founds |= !settings.bootstrap
+        && !was_recovered
         && identity.store == StoreId(1)
         && sql::peers::Peers::other_nodes(&*peers).is_empty();
     Ok(ClusterNode {

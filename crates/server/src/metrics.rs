@@ -217,6 +217,10 @@ impl Default for NodeMetrics {
             "Changes of nodes' states, counted where the cluster manager runs"
         );
         describe_gauge!(
+            "phantomdb_recovery_point_timestamp_seconds",
+            "Up to when this node is known to have all commits of all shards; 0 for never"
+        );
+        describe_gauge!(
             "phantomdb_manager_in_charge",
             "1 while the cluster manager runs on this node"
         );

@@ -349,7 +349,7 @@ fn open_engine(
     FjallEngine::open(folder, options)
 }
 
-fn with_hint(error: &types::Error) -> String {
+pub(crate) fn with_hint(error: &types::Error) -> String {
     match &error.fields.hint {
         Some(hint) => format!("{error}\nHint: {hint}"),
         None => error.to_string(),
@@ -458,7 +458,7 @@ async fn open(
             Err(error) if is_temporary(&error) => {
                 if !std::mem::replace(&mut told, true) {
                     eprintln!(
-                        "waiting for more nodes of the cluster: {error}\nHint: start the others. If most are lost for good, restore a backup into a new cluster."
+                        "waiting for more nodes of the cluster: {error}\nHint: start the others. If most are lost for good, stop this node and see `phantomdb cluster recover --help`. If another node was recovered, join it with an empty data folder."
                     );
                 }
                 tokio::time::sleep(QUORUM_PAUSE).await;

@@ -47,6 +47,7 @@ mod session;
 #[cfg(test)]
 mod stories;
 mod strike;
+pub mod survivors;
 #[cfg(test)]
 mod tests;
 mod watch;

@@ -143,6 +143,11 @@ struct Writer {
 }
 
 impl FjallEngine {
+    /// Whether `folder` has a store.
+    pub fn is_in(folder: &Path) -> bool {
+        folder.join(STORE_FOLDER).is_dir()
+    }
+
     /// Opens the store in `folder`, making both if need be.
     pub fn open(folder: impl AsRef<Path>, options: FjallOptions) -> Result<Self> {
         let folder =

@@ -58,6 +58,7 @@ mod changes;
 mod codec;
 mod cursor;
 mod overlay;
+mod rewind;
 mod scan;
 mod span;
 #[cfg(test)]
@@ -68,6 +69,7 @@ pub use changes::{Change, ChangeReader, Resume};
 pub use codec::MAX_KEY_BYTES;
 pub use cursor::{Cursor, LeafSource};
 pub use overlay::{Unapplied, overlay};
+pub use rewind::{Tally, rewind, rewrite, tally};
 pub use scan::{Page, Row, Rows, scan, visit};
 pub use span::{intent_key, is_damaged, replica_ranges, span_ranges};
 

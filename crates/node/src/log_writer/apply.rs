@@ -93,6 +93,10 @@ impl LogWriter {
             found = true;
             let next = member.committed.front().map(|(_, effect)| effect);
             self.reclaims |= matches!(next, Some(Effect::Resolve(_) | Effect::Abandon(_)));
+            if let Some(Effect::Clear(clear)) = next {
+                let point = &self.registry.recovery_point;
+                point.give_up_below(&*self.engine, clear.dropped)?;
+            }
             // Each takes about as long as a batch may.
             if matches!(next, Some(Effect::Resolve(_))) && self.resolver != Some(shard) {
                 continue;

@@ -306,6 +306,11 @@ impl LogWriter {
         if !wanted {
             return Ok(None);
         }
+        // The copy has only the history that its sender has kept.
+        let point = &self.registry.recovery_point;
+        if let Err(error) = point.give_up_below(&*self.engine, self.clock.peek().next()) {
+            return unless_full(error.into());
+        }
         // Until the copy is whole the record tells of all keys of which rows may be here: those that the replica had
         // before, too. If the copy breaks off, the next one removes them.
         let arriving = record.descriptor.clone();

@@ -1,5 +1,5 @@
-//! What a store is asked about the shards that it leads: where to cut one, which hotspots and clients they have, how one is being moved, and to
-//! give that move up.
+//! What a store is asked about the shards that it leads: where to cut one, which hotspots and clients they have, how one is being moved, to
+//! give that move up, and to close a timestamp.
 //!
 //! Samples stay where they are taken; only what follows from them is sent.
 
@@ -26,6 +26,7 @@ const FINDINGS: u8 = Part::Balance as u8 + 1;
 const CANCEL: u8 = Part::Balance as u8 + 2;
 const MOVE: u8 = Part::Balance as u8 + 3;
 const CLIENTS: u8 = Part::Balance as u8 + 4;
+pub(super) const CLOSE: u8 = Part::Balance as u8 + 5;
 
 /// How long a store may take to answer.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -86,7 +87,7 @@ impl Manager {
     }
 
     /// The answer; empty if there is none.
-    async fn question(&self, store: StoreId, kind: u8, numbers: &[u64]) -> Reader {
+    pub(super) async fn question(&self, store: StoreId, kind: u8, numbers: &[u64]) -> Reader {
         let mut frame = vec![kind];
         numbers.iter().for_each(|it| put_varint(&mut frame, *it));
         if store == self.identity.store {
@@ -130,6 +131,7 @@ impl Manager {
                     }
                 }
             }
+            CLOSE => return self.close_here(question),
             CANCEL => self.led(ShardId(question.varint()?))?.cancel_move(),
             MOVE => {
                 let shard = ShardId(question.varint()?);

@@ -16,6 +16,7 @@
 //! | 17                                 | the scaler's memory, and the change under way    |
 //! | 18 · number (8)                    | a decision of the scaler                         |
 
+pub(super) mod recovery;
 pub(super) mod scaling;
 
 use bytes::Bytes;
@@ -657,15 +658,18 @@ fn key(index: u16, number: Option<u64>) -> Bytes {
 
 /// The nodes as this store's own copy of the system shard has them, however old that is.
 pub(super) fn nodes_here(engine: &dyn Engine) -> Result<Vec<NodeRow>> {
-    let (start, end) = (key(NODES, None), key(NODES + 1, None));
+    rows_here(engine, NODES, NodeRow::read)
+}
+
+fn rows_here<T>(
+    engine: &dyn Engine,
+    index: u16,
+    read: fn(&mut Reader) -> Option<T>,
+) -> Result<Vec<T>> {
+    let (start, end) = (key(index, None), key(index + 1, None));
     let snapshot = engine.snapshot();
-    let newest = Timestamp::MAX;
-    let page = mvcc::scan(
-        &*snapshot, &start, &end, newest, false, PAGE_ROWS, PAGE_BYTES,
-    )?;
-    let rows = page.rows.into_iter();
-    rows.map(|(_, bytes, _)| row(NodeRow::read)(bytes))
-        .collect()
+    let rows = mvcc::Rows::new(&*snapshot, &start, &end, Timestamp::MAX, false);
+    rows.map(|found| row(read)(found?.1)).collect()
 }
 
 fn encode(put: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {

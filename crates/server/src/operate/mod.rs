@@ -1,6 +1,6 @@
 //! `phantomdb node`, `cluster` and `saga`: what an operator sees of a cluster and does to it, from a terminal.
 //!
-//! All of it is SQL on any node: the views and functions of schema `phantom` (`client` reaches a node, and
+//! All but `recover` is SQL on any node: the views and functions of schema `phantom` (`client` reaches a node, and
 //! another when that one goes away). `picture` reads the cluster, `draw` prints it, `wait` follows a node that
 //! gives away what it has, and `progress` says how long that will take. `workload` is about statements, tables and sessions.
 
@@ -9,12 +9,14 @@ mod client;
 mod draw;
 mod picture;
 mod progress;
+mod recover;
 mod sagas;
 mod timeline;
 mod wait;
 pub mod workload;
 
 pub use backup::{BackupArgs, RestoreArgs, backup, restore};
+pub use recover::RecoverArgs;
 pub use sagas::saga;
 
 use crate::cli::{ClusterCommand, NodeAction, NodeCommand, Reach};
@@ -64,7 +66,10 @@ pub fn node(command: &NodeCommand) -> Result<ExitCode, String> {
 
 /// `phantomdb cluster`.
 pub fn cluster(command: &ClusterCommand) -> Result<ExitCode, String> {
-    let ClusterCommand::Status { reach, check } = command;
+    let (reach, check) = match command {
+        ClusterCommand::Status { reach, check } => (reach, check),
+        ClusterCommand::Recover(args) => return recover::recover(args),
+    };
     run(reach, async |client| {
         let cluster = picture::cluster(client).await?;
         print!("{}", draw::cluster(&cluster));

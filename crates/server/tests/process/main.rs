@@ -32,6 +32,7 @@ mod notifications;
 mod numbers;
 mod operate;
 mod proxy;
+mod recovery;
 mod refusals;
 mod regions;
 mod repair;

@@ -46,6 +46,11 @@ impl Replica {
         self.take_answers(&mut following);
     }
 
+    /// Whether the rows are whole, and have the log up to `index`.
+    pub fn has_applied(&self, index: u64) -> bool {
+        self.following.lock().applied >= index
+    }
+
     /// A client reads here, perhaps these global tables. `true`: the caller has to start the task that follows.
     pub(crate) fn note_read<'t>(&self, tables: impl Iterator<Item = &'t Span>) -> bool {
         let now = self.shared.time.peek();

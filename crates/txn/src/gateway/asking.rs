@@ -354,7 +354,7 @@ fn no_lease_holder(shard: &ShardDescriptor, missing: &[StoreId], patience: Durat
         }
         missing => format!(
             "Nodes that cannot be reached: {}. It will answer again once most of its replicas are up \
-             and reach each other.",
+             and reach each other. If they are lost for good, see `phantomdb cluster recover --help`.",
             list(&mut missing.iter().copied())
         ),
     };
