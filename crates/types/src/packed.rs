@@ -32,6 +32,7 @@ pub mod multirange;
 pub mod range;
 pub mod refcursor;
 pub mod regconfig;
+pub mod tid;
 pub mod timetz;
 pub mod tsquery;
 pub mod tsvector;
@@ -78,6 +79,7 @@ pub static KINDS: &[&Kind] = &[
     &range::TSTZRANGE,
     &refcursor::REFCURSOR,
     &regconfig::REGCONFIG,
+    &tid::TID,
     &timetz::TIMETZ,
     &tsquery::TSQUERY,
     &tsvector::TSVECTOR,
@@ -396,6 +398,7 @@ mod tests {
             "cstring" => &["", "a"],
             "cube" => &["()", "(-1),(2)", "(0.5)", "(1, 2),(3, 0)", "(1, 2)"],
             "earth" => &["(0, 0, 6378168)", "(6378168, 0, 0)"],
+            "tid" => &["(0,1)", "\\x0001", "(0,2)", "(9,7)", "(10,0)"],
             "cid" | "xid" => &["2", "4294967295"],
             "hstore" => &["", r#""a"=>"1", "bb"=>NULL"#],
             "cidr" => &["10.0.0.0/8", "10.0.0.0/16", "::/0"],

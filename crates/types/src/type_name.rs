@@ -76,7 +76,6 @@ impl SqlType {
             "bit" if modifiers.is_empty() => return BIT.declared(&[1]),
             "\"bit\"" => return BIT.declared(modifiers),
             "xid8"
-            | "tid"
             | "event_trigger"
             | "aclitem"
             | "pg_snapshot"
@@ -295,7 +294,7 @@ mod tests {
             state("numeric(1001)"),
             Err(SqlState::INVALID_PARAMETER_VALUE)
         );
-        assert_eq!(state("tid"), Err(SqlState::FEATURE_NOT_SUPPORTED));
+        assert_eq!(state("gtsvector"), Err(SqlState::FEATURE_NOT_SUPPORTED));
         assert_eq!(
             state("timestamp(-1)"),
             Err(SqlState::INVALID_PARAMETER_VALUE)

@@ -7,6 +7,7 @@ use super::routines::pseudo;
 use types::SqlType;
 use types::packed::cube::CUBE;
 use types::packed::lquery::LQUERY;
+use types::packed::tid::TID;
 use types::packed::vector::{HALFVEC, SPARSEVEC};
 use types::packed::xid::CID;
 use types::packed::xml::XML;
@@ -86,6 +87,7 @@ fn newer_type(sql_type: &SqlType) -> Option<&'static str> {
         }
         own if own.as_made_range().is_some() => Some("a range type"),
         own if CID.is(own) => Some("the type cid"),
+        own if TID.is(own) => Some("the type tid"),
         own if HALFVEC.is(own) => Some("the type halfvec"),
         own if SPARSEVEC.is(own) => Some("the type sparsevec"),
         own if LQUERY.is(own) => Some("the type lquery"),

@@ -179,6 +179,9 @@ impl<'p> Binder<'p> {
         operator: Operator,
         mut right: Typed,
     ) -> Result<Typed> {
+        if let Some(test) = self.compare_ctid(&left, operator, &right)? {
+            return Ok(test);
+        }
         self.collate_alike([&mut left, &mut right])?;
         // Beside a char(n) a varchar loses its blanks at the end too; a text does not.
         let (left, right) = match (&left.ty, &right.ty) {

@@ -116,7 +116,8 @@ impl Binder<'_> {
         let mut value = self.expr(value, site)?;
         let mut items = Vec::with_capacity(list.len());
         for item in list {
-            items.push(self.expr(item, site)?);
+            let item = self.expr(item, site)?;
+            items.push(self.beside_ctid(&value, item, |it| it)?);
         }
         self.collate_alike(std::iter::once(&mut value).chain(&mut items))?;
         let types = || std::iter::once(&value.ty).chain(items.iter().map(|i| &i.ty));

@@ -304,7 +304,8 @@ impl Binder<'_> {
             return Ok(Typed::new(expr, SqlType::Bool));
         }
         let mut value = self.expr(left, site)?;
-        let mut list = self.expr(right, site)?;
+        let list = self.expr(right, site)?;
+        let mut list = self.beside_ctid(&value, list, SqlType::array_of)?;
         self.collate_alike([&mut value, &mut list])?;
         let element = match list.ty.element_type() {
             Some(element) => element,

@@ -1,16 +1,20 @@
 //! The system columns of PostgreSQL's heap that applications use.
 //!
 //! `ctid` tells rows apart that are otherwise equal, as when a migration deletes duplicates. Here it is the row's key, as a
-//! `bytea`. `xmax` is asked for in the RETURNING of an upsert, where it is zero for an inserted row (`dml/insert/xmax.rs`).
+//! `bytea`; [`types::packed::tid`] says how that compares with positions in pages.
+//! `xmax` is asked for in the RETURNING of an upsert, where it is zero for an inserted row (`dml/insert/xmax.rs`).
 //! For `xmin` see [`crate::catalog::xmin`].
 
-use super::binder::Binder;
+use super::binder::{Binder, literal};
 use super::names::fold;
 use super::scope::{Relation, Scope, Typed};
 use crate::catalog::xmin::XMIN;
+use datafusion::logical_expr::{Expr, Operator};
 use sqlparser::ast;
 use std::ops::ControlFlow;
-use types::{Error, Result, SqlState};
+use types::packed::Value;
+use types::packed::tid::{TID, Tid};
+use types::{Error, Result, SqlState, SqlType};
 
 const CTID: &str = "ctid";
 
@@ -95,4 +99,60 @@ impl Binder<'_> {
         }
         Ok(None)
     }
+
+    /// An operand without a type is a `tid` if `value` is a `ctid`, or an array of them, as `shape` says. Clients send it as
+    /// they got it, so it is read as `bytea` first.
+    pub(super) fn beside_ctid(
+        &mut self,
+        value: &Typed,
+        operand: Typed,
+        shape: fn(SqlType) -> SqlType,
+    ) -> Result<Typed> {
+        if !operand.is_unknown() || !is_ctid(value) {
+            return Ok(operand);
+        }
+        let bytes = self.coerce(operand, &shape(SqlType::Bytea), false)?;
+        self.coerce(bytes, &shape(TID.sql_type()), false)
+    }
+
+    /// A comparison of a `ctid` with what may be a position. `None` for any other.
+    pub(super) fn compare_ctid(
+        &mut self,
+        left: &Typed,
+        operator: Operator,
+        right: &Typed,
+    ) -> Result<Option<Typed>> {
+        let fits = |key: &Typed, other: &Typed| {
+            key.ty == SqlType::Bytea && (TID.is(&other.ty) || other.is_unknown() && is_ctid(key))
+        };
+        if !fits(left, right) {
+            return match operator.swap().filter(|_| fits(right, left)) {
+                Some(swapped) => self.compare_ctid(right, swapped, left),
+                None => Ok(None),
+            };
+        }
+        let other = self.beside_ctid(left, right.clone(), |it| it)?;
+        let (edge, beyond) = match operator {
+            Operator::Gt | Operator::GtEq => (Tid::AFTER_ROWS, Operator::Gt),
+            Operator::Lt | Operator::LtEq => (Tid::BEFORE_ROWS, Operator::Lt),
+            _ => {
+                let key = self.coerce(other, &SqlType::Bytea, false)?;
+                return self.compare(left.clone(), operator, key).map(Some);
+            }
+        };
+        let tid = TID.sql_type();
+        let own = self.coerce(left.clone(), &tid, false)?;
+        let mut test = self.compare(own, operator, other.clone())?;
+        // This term reads no row, and so spares a range without rows the scan of the whole table.
+        if !other.expr.is_volatile() && !other.expr.any_column_refs() {
+            super::subexpressions::check_repeatable(&other.expr)?;
+            let edge = Typed::new(literal(&edge.pack(), &tid)?, tid);
+            test.expr = self.compare(edge, beyond, other)?.expr.and(test.expr);
+        }
+        Ok(Some(test))
+    }
+}
+
+fn is_ctid(value: &Typed) -> bool {
+    matches!(&value.expr, Expr::Column(it) | Expr::OuterReferenceColumn(_, it) if it.name == super::ROW_KEY)
 }
