@@ -6,7 +6,10 @@ use crate::context::StatementContext;
 use crate::direct::AccessPath;
 use serde_json::{Map, Value};
 use syntax::ExplainOptions;
-use types::Datum;
+use types::{Datum, SqlType};
+
+/// What PostgreSQL takes a value of varying length for without statistics.
+const GUESSED_VALUE_BYTES: usize = 32;
 
 /// A step of any executor's plan.
 #[derive(Default)]
@@ -20,6 +23,8 @@ pub struct PlanNode {
     /// The names of its columns, where they are told.
     pub output: Vec<String>,
     pub estimated: Option<Estimated>,
+    /// The bytes of a row; 0 where its columns are not known. Programs that read estimates expect it beside them.
+    pub width: usize,
     pub measured: Option<Measured>,
     /// Lines below its own.
     pub notes: Vec<String>,
@@ -103,6 +108,12 @@ impl PlanNode {
         }
     }
 
+    /// Guesses its width by the types of its columns.
+    pub fn set_width<'a>(&mut self, types: impl Iterator<Item = &'a SqlType>) {
+        let bytes = |it: &SqlType| usize::try_from(it.typlen()).unwrap_or(GUESSED_VALUE_BYTES);
+        self.width = types.map(bytes).sum();
+    }
+
     /// Names the partitions that an execution with these parameters looks into.
     pub fn name_leaves(&mut self, params: &[Datum], ctx: &StatementContext) {
         let mut left = vec![self];
@@ -122,10 +133,11 @@ impl PlanNode {
         let mut line = arrow + &self.label;
         if let Some(it) = self.estimated.filter(|_| options.costs) {
             line += &format!(
-                "  (cost={:.2}..{:.2} rows={:.0})",
+                "  (cost={:.2}..{:.2} rows={:.0} width={})",
                 it.startup_cost,
                 it.total_cost,
-                it.rows.max(1.0)
+                it.rows.max(1.0),
+                self.width
             );
         }
         line += &match self.measured {
@@ -162,6 +174,7 @@ impl PlanNode {
                 ("Startup Cost", rounded(it.startup_cost)),
                 ("Total Cost", rounded(it.total_cost)),
                 ("Plan Rows", (it.rows.max(1.0).round() as u64).into()),
+                ("Plan Width", self.width.into()),
             ]);
         }
         if let Some(it) = self.measured {

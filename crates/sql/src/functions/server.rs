@@ -116,6 +116,7 @@ fn absent(d: &mut Definitions<'_>) {
         "pg_current_logfile() text",
         "pg_current_logfile(text) text",
         "pg_stat_get_last_autoanalyze_time(oid) timestamptz",
+        "pg_stat_get_snapshot_timestamp() timestamptz",
         "pg_stat_get_last_vacuum_time(oid) timestamptz",
         "pg_stat_get_last_autovacuum_time(oid) timestamptz",
     ] {

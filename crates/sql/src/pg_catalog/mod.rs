@@ -3,6 +3,7 @@
 pub(crate) mod activity;
 pub(crate) mod attributes;
 pub(crate) mod belonging;
+mod block_counts;
 pub(crate) mod collations;
 mod constraints;
 pub mod definitions;
@@ -239,6 +240,36 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
     ("pg_catalog", "pg_cast", lesser::pg_cast),
     ("pg_catalog", "pg_event_trigger", lesser::pg_event_trigger),
     ("pg_catalog", "pg_statistic_ext", lesser::pg_statistic_ext),
+    (
+        "pg_catalog",
+        "pg_statio_all_tables",
+        block_counts::of_tables,
+    ),
+    (
+        "pg_catalog",
+        "pg_statio_user_tables",
+        block_counts::of_tables,
+    ),
+    (
+        "pg_catalog",
+        "pg_statio_all_indexes",
+        block_counts::of_indexes,
+    ),
+    (
+        "pg_catalog",
+        "pg_statio_user_indexes",
+        block_counts::of_indexes,
+    ),
+    (
+        "pg_catalog",
+        "pg_statio_all_sequences",
+        block_counts::of_sequences,
+    ),
+    (
+        "pg_catalog",
+        "pg_statio_user_sequences",
+        block_counts::of_sequences,
+    ),
     ("pg_catalog", "pg_ts_config", search::pg_ts_config),
     ("pg_catalog", "pg_ts_config_map", search::pg_ts_config_map),
     ("pg_catalog", "pg_ts_dict", search::pg_ts_dict),

@@ -100,7 +100,8 @@ pub fn pg_settings(ctx: &StatementContext) -> Result<Vec<Row>> {
             Kind::Integer(..) => ("integer", None, Datum::Null),
             Kind::Milliseconds | Kind::Threshold => ("integer", Some("ms"), Datum::Null),
             Kind::Real | Kind::Fraction => ("real", None, Datum::Null),
-            Kind::Memory(_) => ("integer", Some("kB"), Datum::Null),
+            Kind::Seconds => ("integer", Some("s"), Datum::Null),
+            Kind::Memory(_) | Kind::SizeLimit => ("integer", Some("kB"), Datum::Null),
             Kind::Enum(words) | Kind::Stays(words) => {
                 let words = words.iter().map(|word| text(word)).collect();
                 ("enum", None, array(SqlType::Text, words))

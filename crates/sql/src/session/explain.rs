@@ -49,6 +49,7 @@ impl Session {
         );
         let mut explanation = Box::pin(self.planned(&prepared, &params, options)).await?;
         let own = prepared.parameter_types.len();
+        let results = prepared.columns.clone().unwrap_or_default();
         if options.analyze {
             let whole = match statement {
                 Statement::CreateTableAs { .. } => {
@@ -65,6 +66,8 @@ impl Session {
                 columns.map(|(at, it)| (it.name.clone(), is_null_extended(&analyzed.plan, at)));
             explanation.plan = explanation.plan.with_output(columns);
         }
+        let types = results.iter().map(|it| &it.sql_type);
+        explanation.plan.set_width(types);
         let ctx = self.context_without_rows();
         explanation.plan.name_leaves(&params[..own], &ctx);
         let values = match options.format {

@@ -6,7 +6,9 @@ mod identity;
 pub use identity::may_set;
 
 use super::settings_table::{Definition, Kind, definition, definitions, display_name};
-use super::settings_units::{boolean, kilobytes, milliseconds, on_off, with_size, with_unit};
+use super::settings_units::{
+    boolean, kilobytes, milliseconds, on_off, seconds, with_size, with_unit,
+};
 use crate::catalog::descriptor::ObjectId;
 use crate::instance::Doors;
 use std::collections::{BTreeMap, BTreeSet};
@@ -102,9 +104,10 @@ impl Settings {
     pub fn shown(&self, name: &str) -> Option<String> {
         let value = self.get(name)?;
         let kind = definition(&name.to_ascii_lowercase()).map(|d| d.kind);
-        Some(match (kind, value.parse()) {
+        Some(match (kind, value.parse::<u64>()) {
             (Some(Kind::Milliseconds | Kind::Threshold), Ok(millis)) => with_unit(millis),
-            (Some(Kind::Memory(_)), Ok(size)) => with_size(size),
+            (Some(Kind::Seconds), Ok(seconds)) => with_unit(seconds * 1000),
+            (Some(Kind::Memory(_) | Kind::SizeLimit), Ok(size)) => with_size(size),
             _ => value,
         })
     }
@@ -503,7 +506,13 @@ fn checked(definition: &Definition, value: &str) -> Result<String> {
             )),
             _ => Ok(trimmed.to_string()),
         },
-        Kind::Threshold if trimmed == "-1" => Ok(trimmed.to_string()),
+        Kind::Threshold | Kind::SizeLimit if trimmed == "-1" => Ok(trimmed.to_string()),
+        Kind::SizeLimit => kilobytes(trimmed, 1)
+            .map(|it| it.to_string())
+            .ok_or_else(|| invalid(definition, value)),
+        Kind::Seconds => seconds(trimmed)
+            .map(|it| it.to_string())
+            .ok_or_else(|| invalid(definition, value)),
         Kind::Milliseconds | Kind::Threshold => match milliseconds(trimmed) {
             Some(millis) => Ok(millis.to_string()),
             None => Err(invalid(definition, value).hint(

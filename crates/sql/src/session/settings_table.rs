@@ -14,6 +14,8 @@ pub enum Kind {
     Milliseconds,
     /// The same, or -1 for never.
     Threshold,
+    /// Seconds by default; takes units.
+    Seconds,
     Real,
     /// From 0 to 1.
     Fraction,
@@ -36,6 +38,8 @@ pub enum Kind {
     Stays(&'static [&'static str]),
     /// Kilobytes; a bare number counts this many of them.
     Memory(u32),
+    /// Kilobytes, or -1 for no limit.
+    SizeLimit,
     /// Can be shown only (55P02).
     Fixed,
 }

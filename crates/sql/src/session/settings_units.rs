@@ -31,17 +31,27 @@ fn whole(number: f64) -> Option<u64> {
 }
 
 pub(super) fn milliseconds(value: &str) -> Option<u64> {
+    time(value, 1.0)
+}
+
+pub(super) fn seconds(value: &str) -> Option<u64> {
+    time(value, 1000.0)
+}
+
+/// In the unit that a bare number counts.
+fn time(value: &str, unit_millis: f64) -> Option<u64> {
     let (number, unit) = number_with_unit(value)?;
     let factor = match unit {
+        "" => unit_millis,
         "us" => 0.001,
-        "" | "ms" => 1.0,
+        "ms" => 1.0,
         "s" => 1000.0,
         "min" => 60_000.0,
         "h" => 3_600_000.0,
         "d" => 86_400_000.0,
         _ => return None,
     };
-    whole(number * factor)
+    whole(number * factor / unit_millis)
 }
 
 /// A size in kB; `unit` is what a bare number counts, in kB.
