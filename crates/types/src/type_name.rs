@@ -15,7 +15,7 @@ fn invalid_modifier(message: String) -> Error {
 
 impl SqlType {
     /// The type called `name` (lower case, one or more words, no modifiers or brackets) with
-    /// `modifiers`, the numbers in its parentheses. 42704 if there is none, 22023 for bad modifiers.
+    /// `modifiers`, the numbers in its parentheses. 42704 if there is none, 22023 for bad modifiers, 42601 if it takes none.
     pub fn from_name(name: &str, modifiers: &[i64]) -> Result<SqlType> {
         let name = name.strip_prefix("pg_catalog.").unwrap_or(name);
         let base = match name {
@@ -103,9 +103,15 @@ impl SqlType {
                     return kind.declared(modifiers);
                 }
                 if let Some(element) = name.strip_prefix('_')
-                    && let Ok(element) = SqlType::from_internal_name(element)
+                    && SqlType::from_internal_name(element).is_ok()
                 {
-                    return Ok(SqlType::array_of(element));
+                    // Without quotes these two are keywords, which mean a length of one.
+                    let element = match element {
+                        "char" => "\"char\"",
+                        "bit" => "\"bit\"",
+                        other => other,
+                    };
+                    return SqlType::from_name(element, modifiers).map(SqlType::array_of);
                 }
                 return Err(Error::new(
                     SqlState::UNDEFINED_OBJECT,
@@ -116,7 +122,7 @@ impl SqlType {
         if modifiers.is_empty() {
             Ok(base)
         } else {
-            Err(invalid_modifier(format!(
+            Err(Error::syntax(format!(
                 "type modifier is not allowed for type \"{}\"",
                 base.internal_name()
             )))
@@ -288,7 +294,7 @@ mod tests {
     fn refusals() {
         let state = |text: &str| SqlType::parse(text).map_err(|e| e.state);
         assert_eq!(state("nosuch"), Err(SqlState::UNDEFINED_OBJECT));
-        assert_eq!(state("int(3)"), Err(SqlState::INVALID_PARAMETER_VALUE));
+        assert_eq!(state("int(3)"), Err(SqlState::SYNTAX_ERROR));
         assert_eq!(state("varchar(0)"), Err(SqlState::INVALID_PARAMETER_VALUE));
         assert_eq!(
             state("numeric(1001)"),
