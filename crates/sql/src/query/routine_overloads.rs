@@ -125,19 +125,29 @@ impl Binder<'_> {
             )
             .hint("You might need to add explicit type casts.")
         };
+        let note = |oid| {
+            if let Some(calls) = planner.surrounding.calls {
+                let call = (written.clone(), list.to_vec(), oid);
+                calls.lock().resolved.push(call);
+            }
+        };
+        let no_routine = || {
+            note(None);
+            Ok(None)
+        };
         let chosen = match self
             .choose(&overloads, &types, false)
             .map_err(|_| ambiguous())?
         {
             Some(chosen) => chosen,
-            None if is_plain => return Ok(None),
+            None if is_plain => return no_routine(),
             None => return Err(undefined_function(&full.join("."), &types)),
         };
         let own = overloads[built_in..]
             .iter()
             .position(|it| std::ptr::eq(it, chosen.function));
         let (routine, places) = match own.map(|at| candidates.swap_remove(at)) {
-            None => return Ok(None),
+            None => return no_routine(),
             Some((.., true)) => return Err(ambiguous()),
             Some((routine, places, _)) => (routine, places),
         };
@@ -163,12 +173,7 @@ impl Binder<'_> {
         let is_built_in = routine.language == crate::catalog::routines::Language::Internal
             || routine.schema == PG_CATALOG_OID
             || tablefunc::has(routine);
-        if let Some(calls) = planner.surrounding.calls.filter(|_| !is_built_in) {
-            calls
-                .lock()
-                .resolved
-                .push((written.clone(), list.to_vec(), routine.oid));
-        }
+        note((!is_built_in).then_some(routine.oid));
         Ok(Some(Resolved {
             callee: Callee {
                 may_be_denied: !is_built_in && !self.may_call(routine)?,

@@ -85,9 +85,10 @@ impl<'p> Binder<'p> {
                 self.best_operator(&named, self.built_in_operators(op, &symbol, &types), &types)?
             }
         };
-        if let (Some(found), Some(calls)) = (&found, planner.surrounding.calls) {
+        if let Some(calls) = planner.surrounding.calls {
             let written = (left.cloned(), op.clone(), right.clone());
-            calls.lock().operators.push((written, found.own.oid));
+            let oid = found.as_ref().map(|it| it.own.oid);
+            calls.lock().operators.push((written, oid));
         }
         Ok(found)
     }

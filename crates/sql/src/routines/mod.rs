@@ -79,10 +79,10 @@ pub struct PlannedCalls {
     /// The plan has stand-ins for the values of parameters. It describes the statement, and each execution needs one of its own.
     pub needs_values: bool,
     pub constants: Vec<(Expr, Scalar)>,
-    /// Which routine each name and list of arguments means.
-    pub resolved: Vec<(ast::ObjectName, Vec<ast::FunctionArg>, ObjectId)>,
+    /// Which routine each name and list of arguments means. `None`: a built-in function of that name.
+    pub resolved: Vec<(ast::ObjectName, Vec<ast::FunctionArg>, Option<ObjectId>)>,
     /// The same for the operators of users.
-    pub operators: Vec<(WrittenOperator, ObjectId)>,
+    pub operators: Vec<(WrittenOperator, Option<ObjectId>)>,
     /// One of those is called that the text does not name.
     pub implies_operator: bool,
     /// The casts of users that the text converts by.

@@ -101,7 +101,7 @@ fn bind_body(d: &DdlContext<'_>, routine: &mut Routine, calls: PlannedCalls) -> 
         calls: &PlannedCalls,
     ) -> Result<(String, Vec<u32>)> {
         let mut tree = tree.clone();
-        let _ = syntax::walk::visit_mut(&mut tree, &mut calls.binding());
+        calls.bind(&mut tree, &|written, planned| written == planned)?;
         crate::ddl::definition_types::bind_expression(d, &mut tree);
         crate::ddl::view::bound(d, &tree, true)
             .map(|(tree, relations)| (tree.to_string(), relations))

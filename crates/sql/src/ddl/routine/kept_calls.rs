@@ -7,13 +7,11 @@ use crate::catalog::descriptor::{Descriptor, Index, ObjectId, Table};
 use crate::ddl::DdlContext;
 use crate::dml::triggers::PreparedTrigger;
 use crate::query::Planner;
-use crate::query::type_names::kept_name;
-use crate::routines::{PlannedCalls, WrittenOperator};
+use crate::routines::PlannedCalls;
 use datafusion::common::DFSchema;
 use parking_lot::Mutex;
-use sqlparser::ast::{self, VisitMut, VisitorMut};
+use sqlparser::ast::VisitMut;
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 use types::{Error, Result};
 
 /// Binds the calls in all texts of a descriptor that is about to be written.
@@ -206,10 +204,11 @@ fn bind_text<T: VisitMut + ToString>(
     let calls = Mutex::new(PlannedCalls::default());
     let mut planner = d.analyser.planner_for(d.catalog)?;
     planner.surrounding.calls = Some(&calls);
+    super::call_binding::number_columns(&mut tree);
     plan(&planner, &tree);
     let calls = calls.into_inner();
-    if !calls.resolved.is_empty() || !calls.operators.is_empty() {
-        let _ = syntax::walk::visit_mut(&mut tree, &mut calls.binding());
+    if calls.has_ids() {
+        calls.bind(&mut tree, &|written, planned| written == planned)?;
         *text = tree.to_string();
     }
     Ok(calls)
@@ -225,168 +224,5 @@ impl PlannedCalls {
             .hint("Write the operator itself.")),
             false => Ok(()),
         }
-    }
-
-    /// For a text that was planned as it is written.
-    pub(super) fn binding(&self) -> Binding<'_> {
-        Binding {
-            calls: self,
-            is_planned_as: &|written, planned| written == planned,
-        }
-    }
-}
-
-/// Gives the calls and operators of a tree the ids that planning has found for them.
-pub(in crate::ddl) struct Binding<'a> {
-    pub calls: &'a PlannedCalls,
-    /// Whether an operand or argument of the tree is one that planning has seen.
-    pub is_planned_as: &'a dyn Fn(&ast::Expr, &ast::Expr) -> bool,
-}
-
-impl Binding<'_> {
-    /// `a + b` becomes `(a OPERATOR("+ #16400".+) b)`. Such an operator binds as those without a place of their own do.
-    fn bind_operator(&self, expr: &mut ast::Expr) -> Option<()> {
-        use ast::Expr as E;
-        let is_prefix = |left: &E| syntax::words_of(left).is_some();
-        let (left, op, right) = match &*expr {
-            E::UnaryOp { op, expr } => (None, ast::BinaryOperator::Custom(op.to_string()), expr),
-            E::BinaryOp { left, op, right } if is_prefix(left) => (None, op.clone(), right),
-            E::BinaryOp { left, op, right }
-            | E::AnyOp {
-                left,
-                compare_op: op,
-                right,
-                ..
-            }
-            | E::AllOp {
-                left,
-                compare_op: op,
-                right,
-            } => (Some(&**left), op.clone(), right),
-            _ => return None,
-        };
-        let is_same = |it: &WrittenOperator| {
-            let mut operands = left
-                .zip(it.0.as_ref())
-                .into_iter()
-                .chain([(&**right, &it.2)]);
-            (&it.1, it.0.is_some()) == (&op, left.is_some())
-                && operands.all(|(written, planned)| (self.is_planned_as)(written, planned))
-        };
-        let (_, oid) = self.calls.operators.iter().find(|(it, _)| is_same(it))?;
-        let symbol = crate::query::operators::operator_symbol(&op).ok()?;
-        let kept =
-            ast::BinaryOperator::PGCustomBinaryOperator(vec![kept_name(&symbol, *oid), symbol]);
-        let mut whole = syntax::prefixed(kept.clone(), syntax::operand(right));
-        if let Some(operand) = left.map(syntax::operand) {
-            if let E::BinaryOp { left, .. } = &mut whole {
-                **left = operand.clone();
-            }
-            if let E::AnyOp {
-                left, compare_op, ..
-            }
-            | E::AllOp {
-                left, compare_op, ..
-            } = expr
-            {
-                (**left, *compare_op) = (operand, kept);
-                whole = expr.clone();
-            }
-        }
-        *expr = E::Nested(Box::new(whole));
-        Some(())
-    }
-
-    fn are_planned_as(&self, written: &[ast::FunctionArg], planned: &[ast::FunctionArg]) -> bool {
-        use ast::FunctionArg::{ExprNamed, Named, Unnamed};
-        use ast::FunctionArgExpr::Expr;
-        let is_same = |pair: (&ast::FunctionArg, &ast::FunctionArg)| {
-            let values = match pair {
-                (Unnamed(a), Unnamed(b)) => (a, b),
-                (
-                    Named { name, arg, .. },
-                    Named {
-                        name: n, arg: b, ..
-                    },
-                ) if name == n => (arg, b),
-                (
-                    ExprNamed { name, arg, .. },
-                    ExprNamed {
-                        name: n, arg: b, ..
-                    },
-                ) if name == n => (arg, b),
-                _ => return false,
-            };
-            match values {
-                (Expr(a), Expr(b)) => (self.is_planned_as)(a, b),
-                (a, b) => a == b,
-            }
-        };
-        written.len() == planned.len() && written.iter().zip(planned).all(is_same)
-    }
-
-    fn bind(&self, name: &mut ast::ObjectName, arguments: &[ast::FunctionArg]) {
-        let same_name = || {
-            self.calls
-                .resolved
-                .iter()
-                .filter(|(known, ..)| known == name)
-        };
-        // Planning may have seen the arguments in another form.
-        let Some((.., oid)) = same_name()
-            .find(|(_, known, _)| self.are_planned_as(arguments, known))
-            .or_else(|| same_name().next().filter(|_| name.0.len() > 1))
-        else {
-            return;
-        };
-        let last = crate::query::names::function_label(name);
-        *name = vec![ast::Ident::with_quote(
-            '"',
-            kept_name(&last, *oid).trim_matches('"'),
-        )]
-        .into();
-    }
-}
-
-impl VisitorMut for Binding<'_> {
-    type Break = ();
-
-    fn pre_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<()> {
-        if !self.calls.operators.is_empty() {
-            self.bind_operator(expr);
-        }
-        if let ast::Expr::Function(ast::Function {
-            name,
-            args: ast::FunctionArguments::List(list),
-            ..
-        }) = expr
-        {
-            self.bind(name, &list.args);
-        }
-        ControlFlow::Continue(())
-    }
-
-    fn post_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<()> {
-        // An operator in a dump has its parentheses already.
-        if let ast::Expr::Nested(inner) = expr
-            && matches!(**inner, ast::Expr::Nested(_))
-            && !self.calls.operators.is_empty()
-        {
-            *expr = (**inner).clone();
-        }
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_table_factor(&mut self, factor: &mut ast::TableFactor) -> ControlFlow<()> {
-        match factor {
-            ast::TableFactor::Table {
-                name,
-                args: Some(list),
-                ..
-            } => self.bind(name, &list.args),
-            ast::TableFactor::Function { name, args, .. } => self.bind(name, args),
-            _ => {}
-        }
-        ControlFlow::Continue(())
     }
 }

@@ -1,6 +1,7 @@
 //! CREATE, ALTER, COMMENT ON and DROP of functions, procedures and aggregates.
 
 mod aggregate;
+mod call_binding;
 mod create;
 pub(super) mod dependents;
 pub(super) mod kept_calls;

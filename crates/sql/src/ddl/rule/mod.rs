@@ -10,7 +10,6 @@ pub(super) use upkeep::follow;
 use super::attached::{self, position};
 use super::context::wrong_kind;
 use super::names::{ident, object_name};
-use super::routine::kept_calls::Binding;
 use super::view::{bind_relations, quoted_ident};
 use super::{DdlContext, cleanup, definition_types, rows};
 use crate::catalog::Relation;
@@ -188,27 +187,24 @@ async fn define(
 
 /// Checks a rule, and gives users' functions and operators in it their ids, as a view has them.
 fn with_calls_bound(d: &DdlContext<'_>, table: &Arc<Table>, mut rule: Rule) -> Result<Rule> {
-    fn bound(mut tree: impl VisitMut + ToString, binding: &mut Binding<'_>) -> String {
-        let _ = syntax::walk::visit_mut(&mut tree, binding);
-        tree.to_string()
-    }
     let found = Mutex::new(PlannedCalls::default());
     let mut planner = d.analyser.planner_for(d.catalog)?;
     planner.surrounding.calls = Some(&found);
     crate::dml::rules::check(&planner, table, &rule)?;
     let (calls, event) = (std::mem::take(&mut *found.lock()), rule.event);
     calls.must_be_bound()?;
-    let mut binding = Binding {
-        calls: &calls,
-        is_planned_as: &|written, planned| {
-            crate::dml::rules::is_checked_as(&planner, table, event, (written, planned))
-        },
+    let is_planned_as = |written: &ast::Expr, planned: &ast::Expr| {
+        crate::dml::rules::is_checked_as(&planner, table, event, (written, planned))
     };
     if let Some(text) = &mut rule.when {
-        *text = bound(syntax::expression(text)?, &mut binding);
+        let mut condition = syntax::expression(text)?;
+        calls.bind(&mut condition, &is_planned_as)?;
+        *text = condition.to_string();
     }
     for text in &mut rule.body {
-        *text = bound(syntax::rule::action(text)?, &mut binding);
+        let mut action = syntax::rule::action(text)?;
+        calls.bind(&mut action, &is_planned_as)?;
+        *text = action.to_string();
     }
     Ok(rule)
 }
