@@ -11,7 +11,10 @@ use crate::catalog::descriptor::{Index, IndexKey, ObjectId, PRIMARY_INDEX_ID, Ta
 use crate::ddl::{columns_used, parse_expression};
 use crate::query::object_names::{are_in_fields, are_read_for};
 use crate::table_codec::{Access, KeyColumn, TableCodec, index_of_key};
+use sqlparser::ast::BinaryOperator::{Eq, NotEq};
+use sqlparser::ast::{self, Expr};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use txn::kv::{Key, Write};
 use types::packed::tsquery::TSQUERY;
@@ -196,11 +199,61 @@ fn needs_its_numbers(table: &Table) -> bool {
             || (index.columns.iter()).any(|it| has_trace(&it.key, index.is_ordered()))
     };
     let mut partition_keys = table.partitioning.iter().flat_map(|it| &it.keys);
+    let predicates = table.indexes.iter().flat_map(|it| &it.predicate);
+    let mut conditions = predicates.chain(table.checks.iter().map(|it| &it.expression));
     any_name(table.sharding.columns())
+        || conditions.any(|text| depends_on_numbers(table, text))
         || partition_keys.any(|key| has_trace(key, false))
         || table.indexes.iter().any(hides)
         || table.live_columns().any(|(_, it)| {
             are_in_fields(&it.sql_type)
                 || (it.generated.iter()).any(|text| is_derived(text, &it.sql_type))
         })
+}
+
+/// Whether a condition may come out otherwise with other ids. Tests for NULL do not, nor those for equality with a name.
+fn depends_on_numbers(table: &Table, condition: &str) -> bool {
+    let Ok(mut tree) = parse_expression(condition) else {
+        return true;
+    };
+    let is_named = |it: &Expr| is_named(table, it);
+    let _ = syntax::walk::expressions_mut(&mut tree, |part| {
+        let stays = match &*part {
+            Expr::IsNull(value) | Expr::IsNotNull(value) => is_named(value),
+            Expr::InList { expr, list, .. } => is_named(expr) && list.iter().all(is_named),
+            Expr::BinaryOp {
+                left,
+                op: Eq | NotEq,
+                right,
+            }
+            | Expr::AnyOp {
+                left,
+                compare_op: Eq,
+                right,
+                ..
+            } => is_named(left) && is_named(right),
+            _ => false,
+        };
+        if stays {
+            *part = Expr::value(ast::Value::Null);
+        }
+        ControlFlow::<()>::Continue(())
+    });
+    (columns_used(table, &tree).into_iter()).any(|at| is_name(table, at))
+}
+
+/// A column of names, or strings that are no numbers.
+fn is_named(table: &Table, value: &Expr) -> bool {
+    match value {
+        Expr::Identifier(_) | Expr::CompoundIdentifier(_) => {
+            (columns_used(table, value).into_iter()).any(|at| is_name(table, at))
+        }
+        Expr::Nested(inner) => is_named(table, inner),
+        Expr::Cast { expr, .. } => matches!(**expr, Expr::Value(_)) && is_named(table, expr),
+        Expr::Array(array) => array.elem.iter().all(|it| is_named(table, it)),
+        Expr::Value(literal) => {
+            matches!(&literal.value, ast::Value::SingleQuotedString(text) if text.contains(char::is_alphabetic))
+        }
+        _ => false,
+    }
 }

@@ -20,6 +20,9 @@ const TABLES: &str = r#"
     CREATE TABLE numbers (relation regclass PRIMARY KEY);
     INSERT INTO numbers SELECT g::oid FROM generate_series(16384, 17383) g;
     CREATE TABLE traced (relation regclass PRIMARY KEY, number oid) WITH (sharding = 'hash', shards = 2);
+    CREATE INDEX ON spread (n) WHERE relation = 's.q'::regclass AND who IS NOT NULL;
+    CREATE TABLE unequal (relation regclass, number oid);
+    CREATE UNIQUE INDEX ON unequal (number) WHERE relation::oid <> number;
     CREATE TABLE tied (relation regclass REFERENCES traced);
     INSERT INTO traced VALUES ('texts', 'texts'::regclass); INSERT INTO tied VALUES ('texts')"#;
 
@@ -68,7 +71,7 @@ async fn rows_and_keys_name_the_new_objects() {
     ask(&other, &format!("RESTORE FROM '{to}' WITH (verify)")).await;
     let note = ask(&other, "SELECT note FROM phantom.backups").await;
     let tables = Vec::from_iter(note.split('"').skip(1).step_by(2));
-    assert_eq!(tables, ["tied", "traced"], "{note}");
+    assert_eq!(tables, ["tied", "traced", "unequal"], "{note}");
     for client in [&other, &connect(&first, "copy").await] {
         for (query, answer) in ANSWERS {
             assert_eq!(ask(client, query).await, answer, "{query}");
