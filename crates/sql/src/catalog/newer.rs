@@ -66,6 +66,9 @@ impl Descriptor {
             Descriptor::Table(table) => table.types().find_map(newer_type),
             Descriptor::View(view) => view.columns.iter().find_map(|(_, it)| newer_type(it)),
             Descriptor::Type(named) => newer_type(&named.sql_type),
+            Descriptor::Routine(routine) => {
+                (routine.types()).find_map(|oid| newer_type(&SqlType::from_oid(oid)?))
+            }
             _ => None,
         }
     }
