@@ -142,7 +142,9 @@ impl Collector {
         let choosing = Timestamp(self.last_bound.swap(bound.0, Ordering::SeqCst));
         let oldest = self.shards.replicas.shared.oldest_snapshot(choosing);
         // A survivor may wait for its peers for longer than `gc_ttl`.
-        let point = self.registry.recovery_point.get();
+        let newest = &self.shards.replicas.shared.newest_commit;
+        let point =
+            (self.registry.recovery_point).worth_keeping(Timestamp(newest.load(Ordering::SeqCst)));
         let point = point.filter(|_| recoverable_shards(&self.shards.replicas).is_some());
         let threshold = oldest.into_iter().chain(point).fold(bound, Timestamp::min);
         let before = self

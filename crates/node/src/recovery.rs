@@ -12,8 +12,8 @@
 //! - From the first write to the last the store does not open, and a recovery that is begun again comes to the same data.
 //!
 //! # What it does not do
-//! It does not put several stores together. It keeps the holds of `PREPARE TRANSACTION` as they are: a transaction that was finished
-//! above the point is prepared again, perhaps without its locks.
+//! It does not put several stores together. It does not bring holds of `PREPARE TRANSACTION` back: a transaction that was finished
+//! above the point, and has released one, is rolled back.
 
 mod point;
 mod survivor;
@@ -31,6 +31,8 @@ use sharding::{Replica, ShardDescriptor};
 use std::collections::BTreeSet;
 use std::ops::Bound::Unbounded;
 use storage::{Engine, Keyspace, WriteBatch, mvcc};
+use txn::kv::Write;
+use txn::two_phase;
 use types::codec::{Reader, seal, unseal};
 use types::env::Rng;
 use types::{Error, Result, SqlState, Timestamp};
@@ -76,6 +78,12 @@ pub fn recover(
     let mut batch = WriteBatch::default();
     let rows = rows_of_survivor(engine, store, &shards, now, detail)?;
     mvcc::apply(engine, &mut batch, &rows, now)?;
+    mvcc::apply(
+        engine,
+        &mut batch,
+        &released_prepared(engine, &shards)?,
+        now,
+    )?;
     batch.delete(Keyspace::Raft, BEGUN_KEY);
     put_timestamp(ENDED_KEY, now, &mut batch);
     engine.write(batch)?;
@@ -123,6 +131,28 @@ fn put_replica(
         }
     }
     Ok(())
+}
+
+/// Deletions of the prepared transactions that the rewind has brought back without their locks.
+fn released_prepared(engine: &dyn Engine, shards: &[ShardDescriptor]) -> Result<Vec<Write>> {
+    let (snapshot, mut held) = (engine.snapshot(), BTreeSet::new());
+    for shard in shards {
+        for state in provisional::states(shard.id, &*snapshot)? {
+            if let Command::Hold(hold) = state {
+                held.extend(hold.locks.into_iter().map(|(key, _)| (hold.name.0, key)));
+            }
+        }
+    }
+    let (span, mut deletions) = (two_phase::records(), Vec::new());
+    for row in mvcc::Rows::new(&*snapshot, &span.start, &span.end, Timestamp::MAX, false) {
+        let (key, record, ..) = row?;
+        let keys = two_phase::rows_if_released(key, record, |name, key| {
+            held.contains(&(name.0, key.clone()))
+        })?;
+        deletions.extend(keys.into_iter().map(|key| (key, None)));
+    }
+    deletions.sort();
+    Ok(deletions)
 }
 
 /// Writes these records and removes all others: logs, prepares, promises, and what is known of peers.

@@ -320,8 +320,8 @@ impl Store {
             env: env.clone(),
         }));
         if options.keeps_recovery_point {
-            let keeping = Arc::clone(&manager).keep_recovery_point();
-            env.spawn.spawn("recovery-point", Box::pin(keeping));
+            let manager = Arc::clone(&manager);
+            spawn.keep_running("recovery-point", manager, Manager::keep_recovery_point);
         }
         gateway.read_map_from({
             let manager = Arc::downgrade(&manager);

@@ -95,11 +95,10 @@ pub struct Claim {
 
 /// All prepared transactions of the cluster, with their identifiers.
 pub async fn all(shards: &dyn Shards) -> Result<Vec<(String, Record)>> {
-    let prefix = |index| Key::copy_from_slice(&key::index_prefix(TABLE_ID, index));
     let at = shards.read_timestamp(ReadScope::system()).await?;
-    let (mut next, mut found) = (Some(prefix(RECORDS)), Vec::new());
+    let (mut next, mut found) = (Some(records().start), Vec::new());
     while let Some(start) = next {
-        let end = prefix(RECORDS + 1);
+        let end = records().end;
         let request = ScanRequest {
             span: Span { start, end },
             at,
@@ -115,6 +114,28 @@ pub async fn all(shards: &dyn Shards) -> Result<Vec<(String, Record)>> {
         next = page.resume;
     }
     Ok(found)
+}
+
+/// The keys of all records.
+pub fn records() -> Span {
+    let [start, end] = [RECORDS, RECORDS + 1].map(|index| key_in(index, &[]));
+    Span { start, end }
+}
+
+/// For a store whose rows have been put back in time, and its holds not: the rows to delete of the transaction with this record.
+/// None while it has its holds. Otherwise it was finished since, and to commit it again could overwrite later commits.
+pub fn rows_if_released(
+    key: Key,
+    record: Bytes,
+    is_held: impl Fn(TxnId, &Key) -> bool,
+) -> Result<Vec<Key>> {
+    let record = Record::decode(record)?;
+    let mut ends = record.holds.iter().flat_map(|(first, last)| [first, last]);
+    if ends.all(|end| is_held(record.name, end)) {
+        return Ok(Vec::new());
+    }
+    let pieces = (0..record.pieces).map(|number| piece_key(record.name, number));
+    Ok([key].into_iter().chain(pieces).collect())
 }
 
 impl Coordinator {
@@ -252,4 +273,29 @@ fn finished_meanwhile() -> Error {
 
 fn damaged() -> Error {
     Error::corrupt("the record of a prepared transaction is damaged")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_goes_with_its_writes_if_one_half_of_a_hold_is_released() {
+        let (name, key) = (TxnId(7), record_key("gid"));
+        let record = Record {
+            name,
+            origin: Origin {
+                owner: 1,
+                database: 1,
+                unix_micros: 0,
+            },
+            pieces: 1,
+            holds: vec![("a".into(), "a".into()), ("m".into(), "z".into())],
+        };
+        let without = |lost: &str| {
+            rows_if_released(key.clone(), record.encode().into(), |_, it| it != lost).unwrap()
+        };
+        assert!(without("other").is_empty());
+        assert_eq!(without("z"), [key.clone(), piece_key(name, 0)]);
+    }
 }

@@ -15,6 +15,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use txn::near::FollowRequest;
 use types::codec::{Reader, put_varint};
+use types::env::computed;
 use types::{StoreId, Timestamp};
 
 /// Before the question, and between two looks at what is applied: about as long as followers put that off. So a point is one to three
@@ -22,6 +23,8 @@ use types::{StoreId, Timestamp};
 const PAUSE: Duration = Duration::from_millis(250);
 /// And so much longer for each replica, so that thousands take no more than a percent of a core.
 const PAUSE_PER_REPLICA: Duration = Duration::from_micros(250);
+/// Before a store that is alone, or lacks a shard, looks at its replicas again.
+const UNUSED_PAUSE: Duration = Duration::from_secs(2);
 
 /// A recovery point, once the logs are applied up to these indexes.
 struct Closed {
@@ -34,37 +37,55 @@ impl Manager {
     pub(crate) async fn keep_recovery_point(self: Arc<Self>) {
         let (replicas, point) = (&self.registry.replicas, &self.registry.recovery_point);
         while self.is_open() {
-            let millis = point.get().unwrap_or_default().millis();
-            self.metrics.recovery_point.set(millis as f64 / 1000.0);
-            self.env.clock.sleep_about(PAUSE).await;
+            self.show_point_and_pause(PAUSE).await;
             let newest = Timestamp(replicas.shared.newest_commit.load(Ordering::SeqCst));
             // Release 0.1 would leave the record when it removes versions.
             if !replicas.shared.is_finalized() || !point.is_behind(newest) {
                 continue;
             }
-            if let Some(at) = self.next_recovery_point().await
-                && let Err(error) = point.advance(&*self.shards.engine, at)
-            {
-                tracing::debug!(%error, "the recovery point cannot be written");
+            let Some(shards) = recoverable_shards(replicas) else {
+                self.show_point_and_pause(UNUSED_PAUSE).await;
+                continue;
+            };
+            if let Some(at) = self.next_recovery_point(&shards).await {
+                self.write_recovery_point(at).await;
             }
-            let count = replicas.count(|_| true) as u32;
+            let count = shards.len() as u32;
             if PAUSE_PER_REPLICA * count >= PAUSE {
                 self.env.clock.sleep(PAUSE_PER_REPLICA * count).await;
             }
         }
     }
 
-    /// `None`: the store has no use for one, or a shard has changed or has no lease holder.
-    async fn next_recovery_point(&self) -> Option<Timestamp> {
+    /// At each pause, since other tasks give the point up.
+    async fn show_point_and_pause(&self, pause: Duration) {
+        let point = self.registry.recovery_point.get().unwrap_or_default();
+        self.metrics
+            .recovery_point
+            .set(point.millis() as f64 / 1000.0);
+        self.env.clock.sleep_about(pause).await;
+    }
+
+    /// Not on a thread that answers peers: the engine keeps a writer waiting while its compactions lag.
+    async fn write_recovery_point(&self, at: Timestamp) {
+        let (registry, engine) = (Arc::clone(&self.registry), Arc::clone(&self.shards.engine));
+        let write = move || registry.recovery_point.advance(&*engine, at);
+        if let Err(error) = computed(&*self.env.spawn, write).await {
+            tracing::debug!(%error, "the recovery point cannot be written");
+        }
+    }
+
+    /// `None`: a shard has changed or has no lease holder.
+    async fn next_recovery_point(&self, shards: &[ShardDescriptor]) -> Option<Timestamp> {
         let replicas = &self.registry.replicas;
-        let mut closed = self.close_all(&recoverable_shards(replicas)?).await?;
+        let mut closed = self.close_all(shards).await?;
         while let Some(&(shard, index)) = closed.indexes.last()
             && self.is_open()
         {
             if replicas.get(shard)?.has_applied(index) {
                 closed.indexes.pop();
             } else {
-                self.env.clock.sleep_about(PAUSE).await;
+                self.show_point_and_pause(PAUSE).await;
             }
         }
         self.is_open().then_some(closed.at)

@@ -14,6 +14,8 @@ use storage::{Engine, Keyspace, WriteBatch};
 use types::Timestamp;
 
 pub(super) const KEY: &[u8] = b"spoint";
+/// A store that applies commits so far above its point is no survivor: one shard stands still, and history would grow without end.
+const LONGEST_LAG_MILLIS: u64 = 3_600_000;
 
 /// See the module.
 #[derive(Default)]
@@ -40,7 +42,13 @@ impl RecoveryPoint {
         self.0.lock().written
     }
 
-    /// Whether a new point could hold more. `newest`: of the commits that were applied since the start.
+    /// The point, if history is to be kept for it. `newest`: of the commits that were applied since the start.
+    pub(crate) fn worth_keeping(&self, newest: Timestamp) -> Option<Timestamp> {
+        self.get()
+            .filter(|at| newest <= at.plus_millis(LONGEST_LAG_MILLIS))
+    }
+
+    /// Whether a new point could hold more. `newest` as above.
     pub(crate) fn is_behind(&self, newest: Timestamp) -> bool {
         let state = self.0.lock();
         state.written < Some(newest.max(state.floor))

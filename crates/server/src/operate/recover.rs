@@ -18,7 +18,7 @@ const NEXT_STEPS: &str = "\
 The folder is now a cluster of one node.
   1. Keep the other old nodes stopped: a majority of them would serve clients as the old cluster.
   2. Start this node as before.
-  3. Finish what pg_prepared_xacts shows before clients write.
+  3. Finish what pg_prepared_xacts shows.
   4. Start new nodes with empty folders and --join, and take a full backup.";
 
 #[derive(Clone, Debug, Args)]
