@@ -71,7 +71,7 @@ async fn rows_and_keys_name_the_new_objects() {
     ask(&other, &format!("RESTORE FROM '{to}' WITH (verify)")).await;
     let note = ask(&other, "SELECT note FROM phantom.backups").await;
     let tables = Vec::from_iter(note.split('"').skip(1).step_by(2));
-    assert_eq!(tables, ["tied", "traced", "unequal"], "{note}");
+    assert_eq!(tables, ["unequal", "tied", "traced"], "{note}");
     for client in [&other, &connect(&first, "copy").await] {
         for (query, answer) in ANSWERS {
             assert_eq!(ask(client, query).await, answer, "{query}");
