@@ -198,16 +198,14 @@ impl Lives {
     pub(crate) fn put_again(&self) {
         self.0.lock().unwritten = Unwritten::Admissions;
     }
+}
 
-    /// Notes on disk that this store must not start again, if it must not.
-    pub(crate) fn note_copy(&self, engine: &dyn Engine) -> storage::Result<()> {
-        if !self.0.lock().is_copy {
-            return Ok(());
-        }
-        let mut batch = WriteBatch::default();
-        batch.put(Keyspace::Raft, Bytes::from_static(COPY_KEY), vec![1]);
-        engine.write(batch)
-    }
+/// Notes durably that the store on this engine must not start again.
+pub(crate) fn note_copy(engine: &dyn Engine) -> storage::Result<()> {
+    let mut batch = WriteBatch::default();
+    batch.put(Keyspace::Raft, Bytes::from_static(COPY_KEY), vec![1]);
+    engine.write(batch)?;
+    engine.sync()
 }
 
 /// Whether the store on this engine was found to be a copy of another one, and must not start again.

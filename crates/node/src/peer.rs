@@ -12,6 +12,7 @@ use bytes::{Buf, Bytes};
 use membership::liveness::Kind;
 use shard::LocalShards;
 use std::sync::Arc;
+use storage::Engine;
 use txn::rpc::{EXPEL_AFTER, Service};
 use types::StoreId;
 use types::env::{BoxFuture, Doubt, Env, Peer};
@@ -20,6 +21,7 @@ use types::service::Part;
 /// See the module.
 pub(crate) struct StorePeer {
     identity: Identity,
+    engine: Arc<dyn Engine>,
     registry: Arc<Registry>,
     kv: Arc<Service>,
     snapshots: Arc<Receiver>,
@@ -40,6 +42,7 @@ impl StorePeer {
         let clock = Arc::clone(&shards.clock);
         StorePeer {
             identity,
+            engine: Arc::clone(&shards.engine),
             registry,
             kv: Service::new(shards, time, clock, Arc::clone(&env.spawn)),
             snapshots: Arc::new(Receiver::new(snapshots)),
@@ -152,6 +155,10 @@ impl Peer for StorePeer {
     fn prove(&self, peer: StoreId, challenge: Bytes) -> Result<Bytes, Doubt> {
         let proof = self.registry.lives.prove(peer, challenge);
         if let Err(Doubt::Stranger(why)) = &proof {
+            // First, since the process may end as soon as the store has failed.
+            if let Err(error) = lives::note_copy(&*self.engine) {
+                tracing::warn!(%error, "it is not noted that this store is a copy");
+            }
             self.registry.replicas.fail(&lives::copied(why));
         }
         proof

@@ -31,9 +31,6 @@ pub(crate) async fn run(mut writer: LogWriter, registry: Arc<Registry>) {
             break;
         }
     }
-    if let Err(error) = registry.lives.note_copy(&*writer.engine) {
-        tracing::warn!(%error, "it is not noted that this store is a copy");
-    }
     // Nothing new was acknowledged since the last sync, but a clean stop saves the replay.
     if let Err(error) = writer.engine.sync() {
         tracing::warn!(%error, "the last sync of the store failed");

@@ -34,14 +34,10 @@ async fn of_a_node_and_its_copy_one_runs() {
         .status();
     assert!(copied.expect("cp is there").success());
     let third = start(&places[2], "127.0.0.1:0", &join);
-    for _ in 0..2 {
+    for why in ["a copy of another one", "when it ran last"] {
         let ended = run(&copy, "127.0.0.1:0", &join, &[]).err();
         let ended = ended.expect("the copy is refused");
-        assert!(
-            ended.stderr.contains("a copy of another one"),
-            "{}",
-            ended.stderr
-        );
+        assert!(ended.stderr.contains(why), "{}", ended.stderr);
     }
     // As a new node it is welcome.
     let replaced = ["--replace-damaged-store"];
