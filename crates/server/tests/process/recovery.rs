@@ -5,7 +5,8 @@ use crate::node::{self, eventually, free_address, program};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-const VOTERS: &str = "SELECT count(*) FROM phantom.replicas WHERE role = 'voter'";
+const MISSING_VOTERS: &str = "SELECT 3 * (SELECT count(*) FROM phantom.shards) - count(*) \
+                              FROM phantom.replicas WHERE role = 'voter'";
 const TRANSFER: &str = "UPDATE t SET n = n + CASE id WHEN 1 THEN 1 ELSE -1 END WHERE id < 3";
 
 /// Runs the command, which must end so and say this.
@@ -38,8 +39,7 @@ async fn one_node_of_three_becomes_a_cluster_that_only_new_nodes_join() {
         client.batch_execute(statement).await.expect(statement);
     }
     let others = [1, 2].map(join);
-    let voters = 3 * number(&client, "SELECT count(*) FROM phantom.shards").await;
-    until(&client, VOTERS, voters).await;
+    until(&client, MISSING_VOTERS, 0).await;
     at_last(async || client.batch_execute(TRANSFER).await).await;
     let millis = number(&client, "SELECT (extract(epoch FROM now()) * 1000)::int8").await;
     tokio::spawn(async move {
@@ -49,7 +49,8 @@ async fn one_node_of_three_becomes_a_cluster_that_only_new_nodes_join() {
     });
     eventually("a recovery point", || {
         let seconds = first.metric("phantomdb_recovery_point_timestamp_seconds");
-        (seconds * 1000.0 > millis as f64).then_some(())
+        // The commit's timestamp may have been ahead of the wall clock.
+        (seconds * 1000.0 > (millis + 1000) as f64).then_some(())
     });
     drop(others);
     recover(place, &["--yes"], false, "Stop the node first");
@@ -79,7 +80,7 @@ async fn one_node_of_three_becomes_a_cluster_that_only_new_nodes_join() {
     });
     let new = [3, 4].map(join);
     let client = new[0].connect().await;
-    until(&client, VOTERS, voters).await;
+    until(&client, MISSING_VOTERS, 0).await;
     at_last(async || client.batch_execute(TRANSFER).await).await;
     assert_eq!(number(&client, "SELECT count(*) FROM t").await, 2);
     let gone = "SELECT count(*) FROM phantom.nodes WHERE state = 'decommissioned'";
