@@ -307,6 +307,7 @@ impl World {
 
     fn of_run(seed: u64, options: &Options) -> World {
         let mut world = World::new(seed, options);
+        world.options.keeps_recovery_point = true;
         if seed % EAGER_SEEDS == EAGER_SEEDS - 1 {
             world.options.manager.size_round = Duration::from_secs(1);
             world.options.manager.load = node::manager::LoadOptions {

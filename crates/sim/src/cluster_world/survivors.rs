@@ -26,7 +26,6 @@ type Contents = (Vec<mvcc::Row>, Timestamp);
 /// Runs the world of this seed.
 pub fn run(seed: u64, options: &Options) -> Result<Stay, Violation> {
     let mut world = World::of_run(seed, options);
-    world.options.keeps_recovery_point = true;
     world.watch.ignores_logs = true;
     match world.try_survivors().and_then(|()| world.sweep_alone()) {
         Ok(()) => Ok(Stay {
