@@ -402,6 +402,21 @@ impl Group {
         self.node.ping();
     }
 
+    /// Makes the leader tell a follower how much is committed. `false`: it knows, or is not being sent entries.
+    ///
+    /// By an append, since a heartbeat tells only as much as the follower has acknowledged.
+    pub fn tell_commit(&mut self, replica: ReplicaId) -> bool {
+        let progress = self.node.raft.prs().get(replica.0);
+        let is_news = self.is_leader()
+            && progress.is_some_and(|it| {
+                it.state == raft::ProgressState::Replicate && it.committed_index < self.committed()
+            });
+        if is_news {
+            self.node.raft.send_append(replica.0);
+        }
+        is_news
+    }
+
     /// The connection to a follower came back: the leader probes. The follower may have started again, and what it had
     /// heard to be committed need not have been on its disk.
     pub fn reconnected(&mut self, replica: ReplicaId) {

@@ -85,6 +85,8 @@ pub(crate) enum Request {
     Draft(drafting::Order),
     /// A draft is finished, here or at a store that was asked for it.
     Drafted,
+    /// See [`shard::store_loop::StoreLoop::hurry_follower`].
+    HurryFollower { shard: ShardId, follower: StoreId },
     /// A peer was let in: remember it.
     Admitted,
     /// Messages to and from a peer pass again, or no more.

@@ -88,6 +88,10 @@ impl StoreLoop for Inbox {
         Inbox::hurry(self);
     }
 
+    fn hurry_follower(&self, shard: ShardId, follower: StoreId) {
+        self.request(Request::HurryFollower { shard, follower });
+    }
+
     fn report_damage(&self, shard: ShardId, what: String) {
         self.request(Request::Damaged { shard, what });
     }

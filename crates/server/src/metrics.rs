@@ -51,6 +51,10 @@ fn describe_store() {
             "Snapshots of global tables and the catalog given here without the lease",
         ),
         (
+            "phantomdb_read_catch_ups_total",
+            "Times that a replica without the lease caught up to answer a query",
+        ),
+        (
             "phantomdb_announcements_total",
             "Commits that were announced to other regions",
         ),

@@ -19,6 +19,8 @@ pub struct Metrics {
     /// Snapshots of shards whose lease is elsewhere.
     pub read_lease_snapshots: Counter,
     pub standing_lease_snapshots: Counter,
+    /// Of replicas without the lease, for queries with many reads.
+    pub catch_ups: Counter,
     /// Of commits, to holders of standing leases.
     pub announcements: Counter,
     pub locks_waiting: Gauge,
@@ -53,6 +55,7 @@ impl Metrics {
             validation_failures: counter!("phantomdb_serialization_failures_total"),
             read_lease_snapshots: counter!("phantomdb_read_lease_snapshots_total"),
             standing_lease_snapshots: counter!("phantomdb_standing_lease_snapshots_total"),
+            catch_ups: counter!("phantomdb_read_catch_ups_total"),
             announcements: counter!("phantomdb_announcements_total"),
             locks_waiting: gauge!("phantomdb_locks_waiting"),
             lock_waits: counter!("phantomdb_lock_waits_total"),

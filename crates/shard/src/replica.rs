@@ -268,7 +268,7 @@ pub struct Replica {
     /// See [`Replica::written_up_to`].
     written_index: AtomicU64,
     following: Mutex<Following>,
-    /// The lease holder was asked for a closed timestamp, or its answer counts by now.
+    /// The lease holder was asked for a closed timestamp, or its answer may count by now.
     pub(crate) closed_rose: Notify,
     /// A client waits for that.
     pub(crate) hurry: Notify,

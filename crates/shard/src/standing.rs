@@ -3,6 +3,7 @@
 //! A replica that is read *follows* its lease holder: some times a second it asks for a timestamp at or below which nothing
 //! will be committed any more, and for the index of the log that holds all that was. Once it has applied that index, the
 //! timestamp is *closed* there. This costs no entry of the log, and nothing at all while no client reads.
+//! Within a region a replica asks once, when a query with many reads has it *catch up* (decision 65).
 //!
 //! For global tables and the catalog it also asks for a *standing lease*: until its end, the lease holder announces each commit
 //! into those keys before it gives it a timestamp. So the replica knows the newest version of each key that is not announced.

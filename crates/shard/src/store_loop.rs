@@ -3,8 +3,8 @@
 use crate::command::{Command, CommitName};
 use sharding::ShardId;
 use txn::shard_server::LeaseId;
-use types::Error;
 use types::trace::Span;
+use types::{Error, StoreId};
 
 /// A command on its way into a shard's log.
 #[derive(Debug)]
@@ -50,6 +50,9 @@ pub trait StoreLoop: Send + Sync {
 
     /// A client may be waiting for a deferred proposal.
     fn hurry(&self) {}
+
+    /// A reader waits until this store's replica has applied all that is committed: neither it nor its leader is to put that off.
+    fn hurry_follower(&self, _shard: ShardId, _follower: StoreId) {}
 
     /// A row of a shard could not be read: its block is damaged, and other stores have copies of it.
     fn report_damage(&self, shard: ShardId, what: String);

@@ -253,6 +253,10 @@ impl Shards for Gateway {
         self.shared.locate(span, at)
     }
 
+    fn catch_up(&self, spans: &[Span], at: Timestamp, saving: Duration) -> MaybeReady<()> {
+        self.shared.catch_up(spans, at, saving)
+    }
+
     fn lock(
         &self,
         txn: TxnId,

@@ -9,6 +9,7 @@ use crate::overlay::Overlay;
 use crate::two_phase::HoldRequest;
 use bytes::Bytes;
 use std::sync::Arc;
+use std::time::Duration;
 use types::{MaybeReady, Result, StoreId, Timestamp, key};
 
 pub type Key = Bytes;
@@ -464,6 +465,12 @@ pub trait Shards: Send + Sync + 'static {
             holder: None,
             is_near: true,
         }
+    }
+
+    /// Before many reads as of `at`: has this node's replicas of the spans catch up, so that they answer in place of their lease holders.
+    /// `saving` is the time that this would save. It waits about so long at most; reads are right whatever comes of it.
+    fn catch_up(&self, _spans: &[Span], _at: Timestamp, _saving: Duration) -> MaybeReady<()> {
+        MaybeReady::ready(())
     }
 
     /// Takes or strengthens a lock for `txn`. `Ok(false)` only under `SkipLocked`.

@@ -187,6 +187,11 @@ pub trait ShardServer: Send + Sync {
         not_here()
     }
 
+    /// Asked of this node's replica without the lease: ends when `at` is closed there. It has no time limit.
+    fn catch_up(&self, _shard: ShardId, _at: Timestamp) -> Answer<()> {
+        not_here()
+    }
+
     /// Asked of the lease holder by such a replica.
     fn follow(&self, _shard: ShardId, _from: StoreId, _request: FollowRequest) -> Answer<Closing> {
         not_here()

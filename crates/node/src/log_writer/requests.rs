@@ -82,6 +82,14 @@ impl LogWriter {
             Request::Draft(order) => self.orders.push((order, self.env.clock.monotonic_nanos())),
             // This turn looks at drafts, and at what is held for them.
             Request::Drafted => {}
+            Request::HurryFollower { shard, follower } => {
+                if let Some(member) = self.members.get_mut(&shard)
+                    && let Some(replica) = member.record.descriptor.replica_on(follower)
+                    && (follower == self.store || member.group.tell_commit(ReplicaId(replica.id)))
+                {
+                    self.touched.insert(shard);
+                }
+            }
             // It is written with this turn's batch.
             Request::Admitted => {}
             Request::Connected { peer, connected } => self.set_connected(peer, connected),

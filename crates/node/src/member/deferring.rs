@@ -1,6 +1,6 @@
 //! Followers apply in batches (decision 57).
 //!
-//! No client waits for a follower's apply, and entries take less time together than one after the other.
+//! A client seldom waits for a follower's apply, and entries take less time together than one after the other.
 //! *Ordinary* entries are commits, small prepares, outcomes and their forgetting. A follower leaves those for [`WakeFor::Apply`], unless
 //! they are many. Their leader tells later that they are committed than it does of others (`log_writer/timers.rs`).
 //!
@@ -39,5 +39,6 @@ impl Member {
         self.may_defer
             && !self.group.is_leader()
             && (self.ordinary_work()).is_some_and(|it| (1..=MOST_DEFERRED).contains(&it))
+            && !self.replica.is_awaited()
     }
 }

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::Engine;
 use txn::gateway::{Connect, NEAREST_LAG};
-use txn::near::{Announcement, NearRequest};
+use txn::near::{Announcement, FollowRequest, NearRequest};
 use txn::shard_server::{Answer, Failure};
 use types::env::{BoxFuture, Env};
 use types::{MaybeReady, StoreId, Timestamp};
@@ -21,6 +21,8 @@ const FOLLOW_PAUSE: Duration = Duration::from_millis(150);
 const EAGER_PAUSE: Duration = Duration::from_millis(20);
 /// How long another region may take to answer: twice the way around the world.
 const FAR_PATIENCE: Duration = Duration::from_millis(600);
+/// Before a replica that catches up asks again because commits were in flight: a round of the log at first, then twice as long each time.
+const CATCH_UP_PAUSE: Duration = Duration::from_millis(1);
 
 /// How a store reaches the others.
 pub struct Peers {
@@ -80,6 +82,32 @@ impl LocalShards {
                 }
             }
         })
+    }
+
+    /// See [`txn::shard_server::ShardServer::catch_up`].
+    pub(super) async fn close_here(
+        self,
+        replica: Arc<Replica>,
+        at: Timestamp,
+    ) -> Result<(), Failure> {
+        let mut pause = CATCH_UP_PAUSE;
+        while replica.closed_at() < at {
+            let holder = replica.leader().filter(|it| *it != self.store);
+            let holder = (self.peers.connect)(holder.ok_or_else(|| replica.not_holder())?);
+            let request = FollowRequest {
+                generation: replica.descriptor().generation,
+                tables: Vec::new(),
+            };
+            let closing = holder.follow(replica.shard, self.store, request).await?;
+            if closing.closed >= at {
+                replica.close_when_applied(&closing).await;
+                self.replicas.shared.metrics.catch_ups.increment(1);
+                break;
+            }
+            self.clock.sleep(pause).await;
+            pause = FOLLOW_PAUSE.min(2 * pause);
+        }
+        Ok(())
     }
 
     /// Reads a key, or the keys from one to below another, as of a timestamp that is not closed here.

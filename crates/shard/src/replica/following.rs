@@ -27,6 +27,8 @@ pub(super) struct Following {
     applied: u64,
     /// The newest commit among that.
     newest: Timestamp,
+    /// The highest index that a reader has waited for.
+    awaited: u64,
     waiting: VecDeque<Closing>,
     /// The last answer that counts.
     held: Closing,
@@ -41,9 +43,41 @@ impl Replica {
     /// The log is applied up to `index`, with commits up to `newest`. `None`: the rows are not whole.
     pub fn applied_up_to(&self, index: Option<u64>, newest: Timestamp) {
         let mut following = self.following.lock();
+        if following.applied < following.awaited {
+            self.closed_rose.notify_waiters();
+        }
         following.applied = index.unwrap_or(0);
         following.newest = newest;
         self.take_answers(&mut following);
+    }
+
+    /// Whether a reader may be waiting for entries to be applied.
+    pub fn is_awaited(&self) -> bool {
+        let following = self.following.lock();
+        following.applied < following.awaited
+    }
+
+    /// Takes a single answer of the lease holder, without standing leases.
+    pub(crate) async fn close_when_applied(&self, closing: &Closing) {
+        // 0 stands for rows that are not whole.
+        let index = closing.index.max(1);
+        loop {
+            let applied_more = self.closed_rose.notified();
+            let is_first = {
+                let mut following = self.following.lock();
+                if following.applied >= index {
+                    self.closed_at.fetch_max(closing.closed.0, Ordering::SeqCst);
+                    return;
+                }
+                let is_first = following.applied >= following.awaited;
+                following.awaited = following.awaited.max(index);
+                is_first
+            };
+            if is_first {
+                (self.shared.store_loop).hurry_follower(self.shard, self.shared.store);
+            }
+            applied_more.await;
+        }
     }
 
     /// Whether the rows are whole, and have the log up to `index`.

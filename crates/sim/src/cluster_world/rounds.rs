@@ -61,11 +61,16 @@ fn distant_nodes() -> World {
 
 /// Three nodes that are well.
 fn nodes_apart(latency_nanos: u64) -> World {
+    with_copies(3, latency_nanos)
+}
+
+fn with_copies(copies: usize, latency_nanos: u64) -> World {
     let options = Options {
         faults: Some(Vec::new()),
         ..Options::default()
     };
     let mut world = World::new(1, &options);
+    world.options.manager.replication_factor = copies;
     for node in world.nodes() {
         world.start(node);
     }
@@ -194,25 +199,30 @@ async fn run(session: &mut Session, sql: &str) -> Result<usize> {
     Ok(rows)
 }
 
-#[test]
-fn a_join_by_keys_takes_one_exchange_for_each_table_however_many_rows() {
-    const SHOP: &str = "
-        CREATE TABLE customers (id int PRIMARY KEY, name text);
-        CREATE TABLE orders (id int PRIMARY KEY, customer int);
-        CREATE TABLE items (id int PRIMARY KEY, \"order\" int);
-        INSERT INTO customers SELECT g, 'c' || g FROM generate_series(1, 1000) g;
-        INSERT INTO orders SELECT g, 1 + g * 7 % 1000 FROM generate_series(1, 1000) g;
-        INSERT INTO items SELECT g, 1 + g * 3 % 1000 FROM generate_series(1, 1000) g;
-        ANALYZE";
-    const JOIN: &str = "SELECT c.name FROM items i JOIN orders o ON o.id = i.\"order\" JOIN customers c ON c.id = o.customer";
-    let mut world = distant_nodes();
+const SHOP: &str = "
+    CREATE TABLE customers (id int PRIMARY KEY, name text);
+    CREATE TABLE orders (id int PRIMARY KEY, customer int);
+    CREATE TABLE items (id int PRIMARY KEY, \"order\" int);
+    INSERT INTO customers SELECT g, 'c' || g FROM generate_series(1, 1000) g;
+    INSERT INTO orders SELECT g, 1 + g * 7 % 1000 FROM generate_series(1, 1000) g;
+    INSERT INTO items SELECT g, 1 + g * 3 % 1000 FROM generate_series(1, 1000) g;
+    ANALYZE";
+const JOIN: &str = "SELECT c.name FROM items i JOIN orders o ON o.id = i.\"order\" JOIN customers c ON c.id = o.customer";
+
+/// At a node without the lease, each time just after a write: the rows of these queries, and the round trips that they take.
+fn rows_and_round_trips(
+    mut world: World,
+    latency_nanos: u64,
+    setup: &'static str,
+    queries: Vec<String>,
+) -> Vec<(usize, u64)> {
     let is_holder =
         |world: &World, node| !world.board.lock().gateways[&node].store.leases().is_empty();
     let far = world
         .nodes()
         .find(|node| !is_holder(&world, *node))
         .expect("one shard has one lease");
-    let took = world.carry_out(far, async |gateway| -> Result<Vec<(usize, u64)>> {
+    world.carry_out(far, async move |gateway| -> Result<Vec<(usize, u64)>> {
         let options = InstanceOptions::default();
         let instance =
             Instance::open(gateway.coordinator.clone(), gateway.env.clone(), options).await?;
@@ -225,24 +235,56 @@ fn a_join_by_keys_takes_one_exchange_for_each_table_however_many_rows() {
             })
             .await?;
         run(&mut session, SHOP).await?;
+        run(&mut session, setup).await?;
         let mut took = Vec::new();
-        for condition in ["i.id = 5", "i.id BETWEEN 1 AND 40"] {
-            let sql = format!("{JOIN} WHERE {condition}");
+        for sql in queries {
             run(&mut session, &sql).await?;
             run(&mut session, &sql).await?;
-            // A write ends the read lease by which this node would answer by itself.
-            run(
-                &mut session,
-                "UPDATE customers SET name = name || '.' WHERE id = 1",
-            )
-            .await?;
+            // The first ends the read lease by which this node would answer by itself. Followers put the second off.
+            for id in [1, 2] {
+                let write = format!("UPDATE customers SET name = name || '.' WHERE id = {id}");
+                run(&mut session, &write).await?;
+            }
             let before = gateway.env.clock.monotonic_nanos();
             let rows = run(&mut session, &sql).await?;
             let nanos = gateway.env.clock.monotonic_nanos() - before;
-            took.push((rows, (nanos + MILLI) / (2 * LATENCY_NANOS)));
+            took.push((rows, (nanos + latency_nanos / 10) / (2 * latency_nanos)));
         }
         Ok(took)
-    });
+    })
+}
+
+#[test]
+fn a_join_by_keys_takes_one_exchange_for_each_table_however_many_rows() {
+    let queries = ["i.id = 5", "i.id BETWEEN 1 AND 40"].map(|it| format!("{JOIN} WHERE {it}"));
+    let took = rows_and_round_trips(distant_nodes(), LATENCY_NANOS, "", queries.into());
     // A first row that is known by its key comes with the snapshot; a range takes an exchange of its own.
     assert_eq!(took, [(1, 3), (40, 4)]);
+}
+
+#[test]
+fn a_long_query_reads_the_latest_writes_at_its_own_replica() {
+    let query = format!("{JOIN} WHERE c.name || i.id LIKE '%.%'");
+    let setup = "SET phantom.executor = rows";
+    let took = rows_and_round_trips(nodes_apart(MILLI), MILLI, setup, vec![query]);
+    // For the snapshot, and to catch up.
+    assert_eq!(took, [(2, 2)]);
+}
+
+#[test]
+fn without_a_replica_a_long_query_gets_all_keys_and_pages() {
+    let setup = "SET phantom.executor = rows;
+        CREATE TABLE wide (id int PRIMARY KEY, filler text);
+        INSERT INTO wide SELECT g, repeat('x', 4000) FROM generate_series(1, 400) g";
+    let queries = [
+        "SELECT FROM generate_series(3000, 1, -1) g, LATERAL (SELECT FROM items WHERE id = g LIMIT 1) i",
+        "SELECT FROM wide w LEFT JOIN items i USING (id) WHERE length(w.filler) > i.id",
+    ];
+    let took = rows_and_round_trips(
+        with_copies(1, MILLI),
+        MILLI,
+        setup,
+        queries.map(String::from).into(),
+    );
+    assert_eq!([took[0].0, took[1].0], [1000, 400]);
 }

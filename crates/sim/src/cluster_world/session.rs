@@ -281,6 +281,13 @@ impl Session {
         mut span: Span,
     ) -> Result<Vec<(Bytes, i64)>> {
         let limit = 1 + self.dice.below(30) as usize;
+        if limit.is_multiple_of(2) {
+            let (shards, at) = (self.coordinator.shards(), txn.read_timestamp()?);
+            let saving = std::time::Duration::from_millis(limit as u64);
+            shards
+                .catch_up(std::slice::from_ref(&span), at, saving)
+                .await;
+        }
         let mut rows = Vec::new();
         loop {
             let page = txn.scan(span.clone(), false, limit, 1 << 20).await?;

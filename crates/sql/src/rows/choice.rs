@@ -3,6 +3,8 @@
 //! A plan is made for the parameters of one execution and kept for the next ones, as long as its statistics are the newest.
 //! An execution that takes [`WRONG_BY`] times what was expected is planned again for its own parameters. One that takes
 //! [`PATIENCE`] times what DataFusion would is left to that.
+//!
+//! An execution that is long, or asks other nodes for much, has this node's replicas catch up and reads those (decision 65).
 
 use super::planner::{Plan, Planned, Planner};
 use super::run::reads::Reads;
@@ -15,13 +17,15 @@ use crate::query::{AnalyzedQuery, Runtime, virtual_table};
 use crate::response::RowSource;
 use crate::routines::replay::{self, Wanted};
 use crate::statistics::TableStatistics;
-use crate::table_codec::Spans;
+use crate::table_codec::{Spans, prefix_span};
 use datafusion::logical_expr::LogicalPlan;
 use parking_lot::RwLock;
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 use txn::kv::{Key, Value};
-use types::{Datum, Result};
+use types::{Datum, MaybeReady, Result, key};
 
 const WRONG_BY: f64 = 100.0;
 const PATIENCE: f64 = 3.0;
@@ -33,6 +37,10 @@ const SHORT_WORK: f64 = 2000.0;
 const RECURSION_WORK: f64 = 2_000_000.0;
 /// Each exchange repeats the work before it.
 const MAX_EXCHANGES: usize = 100;
+/// Work from which it pays that replicas catch up: that of a first exchange that is full.
+const CATCH_UP_WORK: f64 = 1250.0;
+/// What exchanges may cost in any case. DataFusion's estimate is for columns in a cache, which those of other nodes often are not.
+const LEAST_DETOUR: f64 = 100_000.0;
 /// How often a plan's statistics are looked at.
 const CHECK_MICROS: i64 = 1_000_000;
 /// After two executions in a row that were given up, only one in so many is tried.
@@ -444,6 +452,19 @@ impl Kept {
         self.plan.work <= self.rival_work(ctx)
     }
 
+    fn catch_up(&self, given: &Given<'_>, reads: &Reads, work: f64) -> MaybeReady<()> {
+        let narrow = super::with_stack(|| self.plan.spans_ahead(given.params, given.ctx));
+        let spans = narrow.unwrap_or_else(|| {
+            // Of partitions, only a sample has statistics.
+            let planned = self.statistics.iter().map(|(data_id, _)| *data_id);
+            let tables = BTreeSet::from_iter(planned.chain(reads.far_tables()));
+            let whole = |data_id| prefix_span(&key::table_prefix(data_id));
+            tables.into_iter().map(whole).collect()
+        });
+        let (view, saving) = (&given.ctx.view, Duration::from_micros(work as u64));
+        view.shards.catch_up(&spans, view.at, saving)
+    }
+
     /// Makes attempts until one has all its reads. What takes long does so on the threads for that.
     async fn run(&self, given: &Given<'_>, reads: &mut Reads, limit: f64) -> Flow<Answer> {
         let expected = f64::from(self.expected.load(Relaxed));
@@ -455,7 +476,13 @@ impl Kept {
             ..*given
         };
         let mut draws = Draws::default();
+        let mut catch_up_from = CATCH_UP_WORK;
         while reads.exchanges <= MAX_EXCHANGES {
+            let at_stake = expected.max(reads.detour);
+            if at_stake >= catch_up_from {
+                catch_up_from = 2.0 * at_stake;
+                self.catch_up(given, reads, at_stake).await;
+            }
             if is_long {
                 given.ctx.pause().await?;
             }
@@ -472,6 +499,9 @@ impl Kept {
             ) {
                 void if reads.is_waiting() => {
                     drop(void);
+                    if reads.detour > LEAST_DETOUR.max(PATIENCE * self.rival_work(given.ctx)) {
+                        break;
+                    }
                     Box::pin(reads.exchange(given.ctx)).await?;
                 }
                 Err(Stop::Failed(error)) if replay::is_wanted(&error) => match &wanted {

@@ -4,6 +4,8 @@ use crate::direct::Scalar;
 
 /// Finding one key.
 pub const GET: f64 = 1.5;
+/// A key or a page that another node is asked for, among many in one exchange: the work of both.
+pub const FAR_READ: f64 = 10.0;
 /// Beginning a page of a scan, and each entry in it.
 pub const SEEK: f64 = 3.0;
 pub const ENTRY: f64 = 0.3;

@@ -31,6 +31,13 @@ const NEAR_PATIENCE: Duration = Duration::from_secs(1);
 const SILENT_PAUSE: Duration = Duration::from_secs(5);
 /// For so long reads in the past may go to the lease holder after the near replica has moved.
 const CHECK_PAUSE: Duration = Duration::from_secs(1);
+/// About what it costs both stores that one replica catches up.
+const CATCH_UP_COST: Duration = Duration::from_micros(40);
+/// Replicas that catch up for one query: far fewer than the calls that a connection takes at a time.
+const MOST_CATCHING_UP: usize = 256;
+/// How long they are waited for: at least some round trips and syncs, at most as long as a follower lags by itself.
+const LEAST_CATCH_UP_WAIT: Duration = Duration::from_millis(5);
+const MOST_CATCH_UP_WAIT: Duration = Duration::from_millis(250);
 
 static CATALOG_START: [u8; 4] = key::CATALOG_TABLE_ID.to_be_bytes();
 static CATALOG_END: [u8; 4] = (key::CATALOG_TABLE_ID + 1).to_be_bytes();
@@ -202,6 +209,38 @@ impl Shared {
             }
         }
         Some((store, NearRequest::Newest(reads)))
+    }
+
+    /// See [`crate::kv::Shards::catch_up`]. Lease holders in other regions are not asked: the query may need none of their rows.
+    pub(super) fn catch_up(
+        &self,
+        spans: &[Span],
+        at: Timestamp,
+        saving: Duration,
+    ) -> MaybeReady<()> {
+        let most = MOST_CATCHING_UP.min(saving.div_duration_f64(CATCH_UP_COST) as usize);
+        let (router, mut behind) = (self.router.load(), BTreeSet::new());
+        let routes = spans
+            .iter()
+            .flat_map(|it| router.overlapping(&it.start, Some(&it.end)));
+        for route in routes {
+            if route.shard.replica_on(self.store).is_some()
+                && !self.answers_here(&route, at)
+                && self.geography.far_holder(&route).is_none()
+            {
+                behind.insert(route.shard.id);
+            }
+            if behind.len() > most {
+                return MaybeReady::ready(());
+            }
+        }
+        if behind.is_empty() {
+            return MaybeReady::ready(());
+        }
+        let all = join_all(behind.into_iter().map(|it| self.local.catch_up(it, at)));
+        let wait = saving.clamp(LEAST_CATCH_UP_WAIT, MOST_CATCH_UP_WAIT);
+        let timeout = self.env.clock.sleep(wait);
+        MaybeReady::pending(async move { drop(select(all, timeout).await) })
     }
 
     /// See [`crate::kv::Shards::closed_timestamp`].

@@ -179,7 +179,9 @@ pub fn attempt(
         Err(Stop::Failed(error)) => !crate::routines::replay::is_wanted(error),
         other => other.is_ok(),
     };
-    if is_last && !execution.reads.is_waiting() {
+    if execution.reads.is_waiting() {
+        execution.reads.detour += execution.work;
+    } else if is_last {
         for (table, what, times) in &execution.scans {
             if let Some(table) = given.ctx.catalog.table(*table) {
                 given.ctx.note_use(table, *what, *times);

@@ -1,8 +1,9 @@
 //! Stored rows into slots.
 
+use super::reads::next_page;
 use super::{Consumer, Execution, Flow, State};
 use crate::direct::access::List;
-use crate::direct::cursor::{Target, rest_of};
+use crate::direct::cursor::Target;
 use crate::direct::store;
 use crate::monitor::Use;
 use crate::rows::cost;
@@ -12,9 +13,6 @@ use crate::table_codec::{Access, KeyColumn};
 use std::collections::BTreeSet;
 use txn::kv::Span;
 use types::{Datum, SqlType, key};
-
-/// Pages grow up to so many entries.
-const MAX_PAGE_ROWS: usize = 4096;
 
 impl<'e> Execution<'e> {
     pub(super) fn scan(&mut self, node: &Node, scan: &Scan, consumer: Consumer<'_, 'e>) -> Flow {
@@ -147,15 +145,15 @@ impl<'e> Execution<'e> {
             None => Some(span),
         };
         let mut next = rest.map(|rest| (rest, reverse, scan.page_rows));
+        let mut seen = 0;
         while let Some(name) = next {
             self.spend(cost::SEEK)?;
-            let page = self.reads.page(&self.ctx.view, &name)?;
+            let page = self.reads.page_after(&self.ctx.view, &name, seen)?;
             for (key, value, _) in &page.rows {
                 self.entry(node, scan, key, value, consumer)?;
             }
-            let (span, reverse, rows) = name;
-            next = rest_of(span, page.resume.clone(), reverse)
-                .map(|rest| (rest, reverse, (2 * rows + 8).min(MAX_PAGE_ROWS)));
+            seen += page.rows.len();
+            next = next_page(name, &page);
         }
         Ok(())
     }
