@@ -423,3 +423,15 @@ async fn freeze_wants_a_table_that_is_new_since_the_last_savepoint() {
     assert_eq!(one.fails("COPY o TO STDOUT (FREEZE)").await, "22023");
     world.end().await;
 }
+
+#[tokio::test]
+async fn after_triggers_of_a_copy_see_all_its_rows() {
+    let (world, mut client, _) = empty_table("int").await;
+    let definitions = "CREATE TABLE seen (n bigint);
+        CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO seen SELECT count(*) FROM t; RETURN NULL; END';
+        CREATE TRIGGER f AFTER INSERT ON t FOR EACH ROW WHEN (NEW.id % 1000 = 1) EXECUTE FUNCTION f()";
+    client.ok(definitions).await;
+    copy(&mut client, 1..=2100).await;
+    assert_eq!(client.ok("SELECT n FROM seen").await, ["2100"; 3]);
+    world.end().await;
+}

@@ -274,6 +274,9 @@ pub struct StatementParts {
     common_rows: Weak<CommonRows>,
     returned: parking_lot::Mutex<std::collections::BTreeMap<usize, Returned>>,
     written: parking_lot::Mutex<txn::KeySet>,
+    /// The statement triggers that a part has come to.
+    triggers:
+        parking_lot::Mutex<Vec<(crate::catalog::descriptor::ObjectId, types::routine::Event)>>,
     /// Only one part reads tables. It may look again at a newer snapshot: no other would miss the rows that it finds there.
     pub has_one_reader: bool,
     /// For the queries of all parts, and set when the last is over: a later one may read on in a WITH query that an earlier
@@ -306,6 +309,18 @@ impl StatementParts {
 
     pub fn add_returned(&self, part: usize, (rows, memory): (Many<Row>, Option<KeptRows>)) {
         self.returned.lock().insert(part, (Arc::new(rows), memory));
+    }
+
+    /// Notes that a part concerns a statement trigger. `false` if an earlier one did.
+    pub fn begin_trigger(
+        &self,
+        trigger: crate::catalog::descriptor::ObjectId,
+        event: types::routine::Event,
+    ) -> bool {
+        let mut known = self.triggers.lock();
+        let is_first = !known.contains(&(trigger, event));
+        known.extend(is_first.then_some((trigger, event)));
+        is_first
     }
 
     /// Notes that a row was written. `false` if the statement has written it before.
@@ -376,12 +391,9 @@ pub trait SessionEffects: Send + Sync {
     ) -> MaybeReady<Result<(i64, bool)>> {
         MaybeReady::ready(Err(Error::unsupported("SELECT from a sequence")))
     }
-    /// The same, when the instance has it in memory.
-    fn sequence_state(
-        &self,
-        _sequence: crate::catalog::descriptor::ObjectId,
-    ) -> Option<(i64, bool)> {
-        None
+    /// The time for a UUID of version 7: `ticks`, or one more than the session's last if that is not less.
+    fn next_uuid_ticks(&self, ticks: u64) -> u64 {
+        ticks
     }
     /// Who knows the cluster, if there is one.
     fn cluster(&self) -> Option<Arc<dyn ClusterStatus>> {

@@ -64,6 +64,7 @@ async fn a_sequence_is_read_where_it_was_not_counted() {
     a.ok("SELECT setval('q', 700)").await;
     assert_eq!(b.ok("SELECT last_value, is_called FROM q").await, ["700|t"]);
     assert_eq!(b.ok("SELECT pg_sequence_last_value('q')").await, ["700"]);
+    assert_eq!(b.ok("SELECT last_value FROM pg_sequences").await, ["700"]);
     assert_eq!(b.ok("SELECT nextval('q')").await, ["701"]);
     world.end().await;
 }

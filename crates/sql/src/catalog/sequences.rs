@@ -290,17 +290,6 @@ impl Sequences {
         Ok((position.last, position.called))
     }
 
-    /// The same, when this instance has it in memory.
-    pub fn known_state(&self, sequence: &Sequence) -> Option<(i64, bool)> {
-        let entry = self
-            .entries
-            .lock()
-            .get(&(sequence.oid, sequence.generation))
-            .cloned()?;
-        let at = entry.state.lock().at?;
-        Some((at.last, at.called))
-    }
-
     /// Frees what is remembered of sequences that are dropped or restarted, once they are many. One whose definition is not
     /// committed yet then loses its reservation.
     pub fn forget_dropped(&self, catalog: &super::Catalog) {

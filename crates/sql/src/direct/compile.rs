@@ -328,6 +328,7 @@ impl<'p> Builder<'p> {
                 queue: Default::default(),
                 order: Vec::new(),
                 source: Source::OneRow,
+                after_lock: None,
                 waits,
                 may_leave: !waits && self.steps.iter().any(Step::may_take_long),
                 repeatable: false,
@@ -340,13 +341,14 @@ impl<'p> Builder<'p> {
         };
         let waits = self.steps.iter().any(Step::waits);
         if waits
-            && (lock.is_some() && !self.calls_last()
+            && (lock.is_some() && !self.calls_last(Scalar::waits)
                 || self.steps[streaming_count(&self.steps)..]
                     .iter()
                     .any(Step::waits))
         {
             return None;
         }
+        let after_lock = lock.as_ref().and_then(|_| self.after_lock());
         let blocks_lock = |step: &Step| matches!(step, Step::Aggregate(_) | Step::Distinct(_));
         if lock.is_some() && self.steps.iter().any(blocks_lock) {
             return None;
@@ -404,8 +406,7 @@ impl<'p> Builder<'p> {
         }
         let volatile = self.steps.iter().any(Step::is_volatile)
             || path.condition.as_ref().is_some_and(Scalar::is_volatile);
-        let calls_after_lock = waits && lock.is_some();
-        if volatile && !path.is_point() && !short && !calls_after_lock {
+        if volatile && !path.is_point() && !short && after_lock.is_none() {
             return None;
         }
         let mut wanted = Vec::new();
@@ -443,6 +444,7 @@ impl<'p> Builder<'p> {
             source: Source::Table { path, wanted },
             steps: self.steps,
             waits,
+            after_lock,
             streaming: streaming_now,
             plain,
             lock,
@@ -491,8 +493,28 @@ impl<'p> Builder<'p> {
         }
     }
 
-    /// Whether all calls that wait are in the select list and not sorted by, so that they can be made once a row is locked.
-    fn calls_last(&self) -> bool {
+    /// See [`DirectQuery::after_lock`]. `pg_notify` must not tell of rows that are skipped, or lie beyond the LIMIT.
+    fn after_lock(&self) -> Option<fn(&Scalar) -> bool> {
+        let is_call: fn(&Scalar) -> bool = |it| it.waits() || it.is_volatile();
+        let mut rest = self.steps[streaming_count(&self.steps)..]
+            .iter()
+            .enumerate();
+        let only_shows = rest.all(|(at, step)| match step {
+            Step::Sort(_) => at == 0,
+            Step::Project(columns) => columns.iter().all(|it| matches!(it, Scalar::Column(_))),
+            other => matches!(other, Step::Limit { .. }) && !other.is_volatile(),
+        });
+        if self.steps.iter().any(Step::is_volatile) && only_shows && self.calls_last(is_call) {
+            Some(is_call)
+        } else if self.steps.iter().any(Step::waits) {
+            Some(Scalar::waits)
+        } else {
+            None
+        }
+    }
+
+    /// Whether all such calls are in the select list and not sorted by, so that they can be made once a row is locked.
+    fn calls_last(&self, is_call: fn(&Scalar) -> bool) -> bool {
         let (streaming, rest) = self.steps.split_at(streaming_count(&self.steps));
         let [before @ .., Step::Project(columns)] = streaming else {
             return false;
@@ -502,7 +524,8 @@ impl<'p> Builder<'p> {
             keys.iter()
                 .for_each(|key| key.value.collect_columns(&mut sorted));
         }
-        !before.iter().any(Step::waits) && !sorted.iter().any(|at| columns[*at].waits())
+        !before.iter().any(|step| step.any(is_call))
+            && !sorted.iter().any(|at| is_call(&columns[*at]))
     }
 
     /// The columns of the source that the steps read. `false`: they pass on its rows whole.

@@ -150,7 +150,7 @@ impl Locking<'_> {
                 search = going.pass(&key, &row, ctx, params)?;
             }
             if query
-                .stream(&value, path.residual.as_ref(), ctx, params, query.waits)?
+                .stream(&value, path.residual.as_ref(), ctx, params, true)?
                 .is_some()
             {
                 first.rows.extend(self.lock_row(&key).await?);
@@ -186,7 +186,7 @@ impl Locking<'_> {
                 .await?
             {
                 if let Some(row) =
-                    query.stream(&value, path.residual.as_ref(), ctx, params, query.waits)?
+                    query.stream(&value, path.residual.as_ref(), ctx, params, true)?
                 {
                     let row = if by_step.is_some() {
                         row

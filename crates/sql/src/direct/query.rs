@@ -49,6 +49,8 @@ pub struct DirectQuery {
     pub(super) steps: Vec<Step>,
     /// The steps have calls that are to be waited for; of a table, only those that work row by row.
     pub(super) waits: bool,
+    /// The items of the select list that are computed only for rows that were locked.
+    pub(super) after_lock: Option<fn(&Scalar) -> bool>,
     /// How many of the steps work row by row.
     pub(super) streaming: usize,
     /// The steps are one projection to these columns, and nothing else.
@@ -274,14 +276,14 @@ impl DirectQuery {
         self.stream(value, path.residual.as_ref(), ctx, params, false)
     }
 
-    /// `without_calls`: columns whose calls wait are NULL.
+    /// `before_lock`: the columns of `after_lock` are NULL.
     pub(super) fn stream(
         &self,
         value: &Value,
         residual: Option<&Scalar>,
         ctx: &StatementContext,
         params: &[Datum],
-        without_calls: bool,
+        before_lock: bool,
     ) -> Result<Option<Row>> {
         let Source::Table { path, wanted } = &self.source else {
             return Ok(None);
@@ -300,11 +302,11 @@ impl DirectQuery {
                 Step::Filter(condition) if !condition.holds(&row, params, ctx)? => {
                     return Ok(None);
                 }
-                Step::Project(columns) if without_calls => {
+                Step::Project(columns) if before_lock && self.after_lock.is_some() => {
                     row = columns
                         .iter()
                         .map(|it| {
-                            if it.waits() {
+                            if self.after_lock.is_some_and(|is_later| is_later(it)) {
                                 Ok(Datum::Null)
                             } else {
                                 it.eval(&row, params, ctx)

@@ -141,6 +141,9 @@ impl Compiler<'_> {
                 }
                 match (call.func.name(), call.args.as_slice()) {
                     (crate::query::array_forms::NAME, [array]) => *self.boxed(array, depth)?,
+                    (crate::query::after_sort::ARRIVAL, []) => {
+                        Scalar::Constant(types::Datum::Int8(0))
+                    }
                     ("coalesce", args) => Scalar::Coalesce(self.all(args, depth)?),
                     ("nullif", [left, right]) if !self.blank_padded(left) => {
                         Scalar::NullIf(self.boxed(left, depth)?, self.boxed(right, depth)?)

@@ -77,7 +77,7 @@ impl Step {
         self.any(|scalar| scalar.makes_large_value(params))
     }
 
-    fn any(&self, test: impl Fn(&Scalar) -> bool + Copy) -> bool {
+    pub fn any(&self, test: impl Fn(&Scalar) -> bool + Copy) -> bool {
         match self {
             Step::Filter(condition) => test(condition),
             Step::Project(columns) => columns.iter().any(test),

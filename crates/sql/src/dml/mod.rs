@@ -382,6 +382,8 @@ pub struct TableWriter {
     events: Vec<writer::Begun>,
     /// And to foreign keys: the checks of rows whose parents had not come yet.
     orphans: Backlog<Pending>,
+    /// AFTER triggers of rows, which are to see all batches, and the checks between them.
+    held: Backlog<Pending>,
     deferred: Backlog<Pending>,
     /// See [`TableWriter::take_only`].
     condition: Option<crate::direct::Scalar>,
@@ -400,6 +402,7 @@ impl TableWriter {
             row_in_turn: None,
             events: Vec::new(),
             orphans: Backlog::default(),
+            held: Backlog::default(),
             deferred: Backlog::default(),
             set: Arc::new(set),
             target,
@@ -493,6 +496,9 @@ impl TableWriter {
             }
         }
         self.row_in_turn = None;
+        if writer.fires_after_rows()? {
+            writer.hold_back(&mut self.held)?;
+        }
         writer.orphans = Some(std::mem::take(&mut self.orphans));
         writer.deferred = std::mem::take(&mut self.deferred);
         writer.finish().await?;
@@ -509,6 +515,13 @@ impl TableWriter {
         ctx: &StatementContext,
     ) -> Result<DeferredChecks> {
         let mut ctx = ctx.with_calls();
+        if !self.held.is_empty() {
+            let mut writer = Writer::new(&self.set, txn, &ctx);
+            writer.events = std::mem::take(&mut self.events);
+            writer.deferred = std::mem::take(&mut self.deferred);
+            Box::pin(writer.run_checks(std::mem::take(&mut self.held))).await?;
+            (self.events, self.deferred) = (writer.events, writer.deferred);
+        }
         // They were not deferred when they were tried.
         ctx.constraints = Some(Arc::new(ConstraintModes::immediate()));
         let mut writer = Writer::new(&self.set, txn, &ctx);

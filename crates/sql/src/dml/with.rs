@@ -406,8 +406,9 @@ impl WithPlan {
             let part = self.run_part(*number, txn, ctx, parts, runtime, params);
             unfinished.extend(part.await?);
         }
-        for part in unfinished {
-            let deferred = Box::pin(part.finish(txn, ctx)).await?;
+        let mut unfinished = unfinished.into_iter();
+        while let Some(part) = unfinished.next() {
+            let deferred = Box::pin(part.finish(unfinished.as_mut_slice(), txn, ctx)).await?;
             result.deferred.append(deferred);
         }
         Ok(result)

@@ -251,11 +251,15 @@ pub(super) fn random_uuid(context: &StatementContext) -> [u8; 16] {
 }
 
 /// A UUID whose order is that of time: milliseconds since 1970, then a fraction, then chance.
-fn time_uuid(context: &StatementContext, micros: u64) -> [u8; 16] {
-    let mut bytes = random_uuid(context);
-    bytes[..6].copy_from_slice(&(micros / 1000).to_be_bytes()[2..]);
+/// Those of a session ascend, also within a microsecond (RFC 9562, section 6.2). `micros`: `now_micros`, perhaps shifted.
+fn time_uuid(context: &StatementContext, now_micros: u64, micros: u64) -> [u8; 16] {
     // Twelve bits for the microseconds of a millisecond.
-    let fraction = ((micros % 1000) * 4096 / 1000) as u16;
+    let ticks_of = |micros: u64| micros / 1000 * 4096 + micros % 1000 * 4096 / 1000;
+    let now = ticks_of(now_micros);
+    let ticks = ticks_of(micros) + (context.effects.next_uuid_ticks(now) - now);
+    let mut bytes = random_uuid(context);
+    bytes[..6].copy_from_slice(&(ticks / 4096).to_be_bytes()[2..]);
+    let fraction = ticks % 4096;
     bytes[6] = 0x70 | (fraction >> 8) as u8;
     bytes[7] = fraction as u8;
     bytes
@@ -272,7 +276,7 @@ fn identities(registry: &mut Registry) {
     }
     d.strict("uuidv7() uuid", |context, _| {
         let micros = context.env.clock.wall_micros().max(0) as u64;
-        Ok(Datum::Uuid(time_uuid(context, micros)))
+        Ok(Datum::Uuid(time_uuid(context, micros, micros)))
     });
     d.strict("uuidv7(interval) uuid", |context, args| {
         let now = context.env.clock.wall_micros();
@@ -284,7 +288,7 @@ fn identities(registry: &mut Registry) {
                 "UUID version 7 supports timestamps from 1970-01-01 to approximately year 10889.",
             )
         })?;
-        Ok(Datum::Uuid(time_uuid(context, micros)))
+        Ok(Datum::Uuid(time_uuid(context, now.max(0) as u64, micros)))
     });
     let mut d = Definitions::new(registry, Volatility::Immutable);
     d.strict("uuid_extract_version(uuid) int2", |_, args| match args {

@@ -18,6 +18,8 @@ use types::{Datum, Result, Row, SqlType};
 /// UTF8 in PostgreSQL's list of encodings.
 pub const UTF8: i32 = 6;
 const DEFAULT_TABLESPACE: u32 = 1663;
+/// Sequences whose states are asked for in one round trip.
+const SEQUENCES_AT_ONCE: usize = 64;
 
 pub fn pg_namespace(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_namespace")?;
@@ -225,17 +227,6 @@ pub fn pg_views(ctx: &StatementContext) -> Result<Vec<Row>> {
 pub fn pg_sequences(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_sequences")?;
     for sequence in ctx.catalog.sequences(database(ctx)) {
-        let last = match ctx.effects.sequence_state(sequence.oid) {
-            Some((last, true))
-                if ctx
-                    .rights()
-                    .on(sequence.object())
-                    .has_any(Privileges::SELECT | Privileges::USAGE) =>
-            {
-                Datum::Int8(last)
-            }
-            _ => Datum::Null,
-        };
         out.push(&[
             (
                 "schemaname",
@@ -250,10 +241,41 @@ pub fn pg_sequences(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("increment_by", Datum::Int8(sequence.increment)),
             ("cycle", bool(sequence.cycle)),
             ("cache_size", Datum::Int8(sequence.cache)),
-            ("last_value", last),
+            ("last_value", Datum::Null),
         ])?;
     }
     Ok(out.rows)
+}
+
+/// Gives the rows of [`pg_sequences`] their last column, if that is `wanted`: another node may have to be asked.
+pub async fn add_last_values(
+    table: &super::VirtualTable,
+    wanted: &[usize],
+    ctx: &StatementContext,
+    rows: &mut [Row],
+) -> Result<()> {
+    let is_last_value =
+        |at: &&usize| table.name == "pg_sequences" && table.columns[**at].0 == "last_value";
+    let Some(column) = wanted.iter().find(is_last_value).copied() else {
+        return Ok(());
+    };
+    let mut readable = Vec::new();
+    for (row, sequence) in (0..rows.len()).zip(ctx.catalog.sequences(database(ctx))) {
+        let granted = ctx.rights().on(sequence.object());
+        if granted.has_any(Privileges::SELECT | Privileges::USAGE) {
+            readable.push((row, sequence.oid));
+        }
+    }
+    for some in readable.chunks(SEQUENCES_AT_ONCE) {
+        ctx.cancel.check()?;
+        let asked = Vec::from_iter(some.iter().map(|it| ctx.effects.sequence_row(it.1)));
+        for ((row, _), state) in some.iter().zip(futures::future::join_all(asked).await) {
+            if let (last, true) = state? {
+                rows[*row][column] = Datum::Int8(last);
+            }
+        }
+    }
+    Ok(())
 }
 
 fn utc_offset(seconds: i32) -> Datum {

@@ -98,6 +98,8 @@ pub(crate) struct Binder<'p> {
     pub unique_outputs: bool,
     /// The statement names `ctid`, so all scans have the keys of their rows.
     pub shows_row_keys: bool,
+    /// The internal names of the columns of subqueries that show a `ctid`.
+    pub ctid_columns: BTreeSet<String>,
     /// The text that is being bound names `xmin`, so its tables have that column.
     pub shows_xmin: bool,
     /// A function that acts on the cluster is called.
@@ -150,6 +152,7 @@ impl<'p> Binder<'p> {
             windows: Vec::new(),
             unique_outputs: false,
             shows_row_keys: false,
+            ctid_columns: BTreeSet::new(),
             shows_xmin: planner.surrounding.shows_xmin,
             acts: None,
             moved_out: Vec::new(),

@@ -44,6 +44,7 @@ use datafusion::physical_plan::{
 use futures::StreamExt;
 use futures::task::{ArcWake, waker_ref};
 use parking_lot::Mutex;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -121,7 +122,12 @@ impl CommonRows {
 /// A WITH query as a table. `outermost`: its name, if it stands in front of the whole statement.
 ///
 /// A query that takes values from the query around it, or reads what a recursion is making, stays as it is.
-pub(super) fn table(qualifier: String, bound: Bound, outermost: Option<&str>) -> Result<Bound> {
+pub(super) fn table(
+    qualifier: String,
+    bound: Bound,
+    outermost: Option<&str>,
+    ctid_columns: &mut BTreeSet<String>,
+) -> Result<Bound> {
     if !free_references(&bound.plan).is_empty() || reads_working_table(&bound.plan) {
         return Ok(bound);
     }
@@ -137,7 +143,11 @@ pub(super) fn table(qualifier: String, bound: Bound, outermost: Option<&str>) ->
     let mut columns = Vec::with_capacity(bound.columns.len());
     let mut fields = Vec::with_capacity(bound.columns.len());
     for (number, column) in bound.columns.into_iter().enumerate() {
-        let internal = format!("common#{number}");
+        let mut internal = format!("common#{number}");
+        if ctid_columns.contains(&column.internal) {
+            internal.push_str(" ctid");
+            ctid_columns.insert(internal.clone());
+        }
         let own = field(&internal, &column.ty, true);
         // The query's own type: a numeric of known scale comes as a decimal.
         let found = inner.schema().field(number).data_type().clone();

@@ -239,6 +239,10 @@ fn numbered(
     if with_ties && order.is_empty() {
         return Err(unordered());
     }
+    let order = match with_ties {
+        true => super::after_sort::without_arrival(order),
+        false => order,
+    };
     let mut functions = vec![row_number()];
     functions.extend(with_ties.then(rank));
     let mut places = Vec::new();

@@ -33,6 +33,7 @@
 pub(crate) mod access;
 mod actions;
 mod advisory;
+pub(crate) mod after_sort;
 pub(crate) mod aggregate_types;
 pub(crate) mod aggregates;
 pub(crate) mod apart;

@@ -5,7 +5,7 @@ use super::char_arrays::element_length;
 use super::coerce::{comparison_type, numeric_of, numeric_shape};
 use super::expressions::{Site, balanced, binary_expr, is_comparison};
 use super::overload::undefined_operator;
-use super::predicates::compared_row;
+use super::predicates::row_items;
 use super::scope::Typed;
 use crate::functions::{ScalarFunction, operator_function};
 use datafusion::logical_expr::{Expr, Operator};
@@ -28,7 +28,7 @@ impl<'p> Binder<'p> {
         if let Some(negated) = syntax::xml::document_test(right) {
             return self.document_test(left, negated, site);
         }
-        if let (Some(operator), Some(_)) = (is_comparison(op), compared_row(left)) {
+        if let (Some(operator), Some(_)) = (is_comparison(op), row_items(unnested(left))) {
             return self.row_or_scalar_comparison(left, operator, right, site);
         }
         if let (ast::Expr::Tuple(left), ast::BinaryOperator::Overlaps, ast::Expr::Tuple(right)) =
@@ -109,15 +109,16 @@ impl<'p> Binder<'p> {
         right: &ast::Expr,
         site: &Site<'_>,
     ) -> Result<Typed> {
-        let (left, right) = match (compared_row(left), compared_row(right), unnested(right)) {
-            (Some(left), Some(right), _) => (left, right),
+        let [own, other] = [left, right].map(|it| row_items(unnested(it)));
+        let (left, right) = match (own, other, unnested(right)) {
+            (Some(left), Some(right), _) => (
+                self.row_values(&left, site)?,
+                self.row_values(&right, site)?,
+            ),
             (Some(left), _, ast::Expr::Subquery(query)) => {
+                let left = self.row_values(&left, site)?;
                 let right = self.row_of_subquery(query, left.len(), site)?;
-                let left = left.iter().map(|part| self.expr(part, site));
-                let left = left.collect::<Result<Vec<_>>>()?;
-                let pairs: Vec<_> = left.into_iter().zip(right).collect();
-                let expr = self.row_comparison(&pairs, operator)?;
-                return Ok(Typed::new(expr, SqlType::Bool));
+                (left, right)
             }
             _ => {
                 let (left, right) = (self.expr(left, site)?, self.expr(right, site)?);
@@ -129,10 +130,11 @@ impl<'p> Binder<'p> {
                 "unequal number of entries in row expressions",
             ));
         }
-        let mut pairs = Vec::new();
-        for (l, r) in left.iter().zip(right) {
-            pairs.push((self.expr(l, site)?, self.expr(r, site)?));
+        if left.is_empty() {
+            let message = "cannot compare rows of zero length";
+            return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
+        let pairs = Vec::from_iter(left.into_iter().zip(right));
         let expr = self.row_comparison(&pairs, operator)?;
         Ok(Typed::new(expr, SqlType::Bool))
     }

@@ -1,5 +1,6 @@
 //! The end of a SELECT: projection, DISTINCT and DISTINCT ON, ORDER BY.
 
+use super::after_sort::{ARRIVAL, arrival};
 use super::aggregates::sort;
 use super::binder::{Binder, Bound, OutputColumn, unnested};
 use super::errors::from_datafusion;
@@ -22,6 +23,20 @@ use types::{Error, Result, SqlState, SqlType};
 pub(super) enum SortKey {
     Output(usize),
     Extra(Typed),
+}
+
+/// What becomes of the rows of a select list.
+pub(super) struct Ending<'a> {
+    /// One for each item of `order`.
+    pub keys: Vec<SortKey>,
+    pub order: &'a [ast::OrderByExpr],
+    pub distinct: bool,
+    pub distinct_on: Vec<SortKey>,
+    /// Sets in the list were taken apart.
+    pub has_sets: bool,
+    pub locks_rows: bool,
+    /// The places of the items that are a `ctid`.
+    pub ctids: Vec<usize>,
 }
 
 impl Binder<'_> {
@@ -109,11 +124,17 @@ impl Binder<'_> {
         &mut self,
         plan: LogicalPlan,
         items: Vec<Item>,
-        keys: Vec<SortKey>,
-        order: &[ast::OrderByExpr],
-        distinct: bool,
-        distinct_on: Vec<SortKey>,
+        ending: Ending<'_>,
     ) -> Result<Bound> {
+        let Ending {
+            keys,
+            order,
+            distinct,
+            distinct_on,
+            has_sets,
+            locks_rows,
+            ctids,
+        } = ending;
         let mut taken = BTreeSet::new();
         // By name, how many columns have it: 1,600 may be called `?column?`.
         let mut same: BTreeMap<String, usize> = BTreeMap::new();
@@ -131,6 +152,9 @@ impl Binder<'_> {
                     *suffix += 1;
                     internal = format!("{}#{suffix}", item.name);
                 }
+            }
+            if ctids.contains(&columns.len()) {
+                self.ctid_columns.insert(internal.clone());
             }
             exprs.push(item.value.expr.alias(internal.clone()));
             columns.push(OutputColumn {
@@ -192,8 +216,24 @@ impl Binder<'_> {
         for key in &distinct_on {
             on.push(place(key, &mut extra).expr);
         }
-        let hidden = !extra.is_empty();
+        let only_sorts = !sorts.is_empty() && !distinct && on.is_empty();
+        if only_sorts && has_sets {
+            let name = self.qualifier(ARRIVAL);
+            extra.push(arrival().alias(&name));
+            sorts.push(Expr::Column(Column::new_unqualified(name)).sort(true, false));
+        }
+        let mut hidden = !extra.is_empty();
         exprs.extend(extra);
+        let mut shown = Vec::new();
+        if hidden || only_sorts {
+            let names = columns
+                .iter()
+                .map(|it| Column::new_unqualified(&it.internal));
+            shown.extend(names.map(Expr::Column));
+        }
+        if only_sorts && !locks_rows {
+            hidden |= self.postpone_calls(&mut exprs, &sorts, &mut shown)?;
+        }
         let mut builder = LogicalPlanBuilder::from(plan)
             .project(exprs)
             .map_err(from_datafusion)?;
@@ -239,10 +279,6 @@ impl Binder<'_> {
             builder = builder.sort(sorts).map_err(from_datafusion)?;
         }
         if hidden {
-            let shown: Vec<Expr> = columns
-                .iter()
-                .map(|c| Expr::Column(Column::new_unqualified(&c.internal)))
-                .collect();
             builder = builder.project(shown).map_err(from_datafusion)?;
         }
         let plan = builder.build().map_err(from_datafusion)?;

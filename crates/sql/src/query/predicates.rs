@@ -105,7 +105,7 @@ impl Binder<'_> {
         negated: bool,
         site: &Site<'_>,
     ) -> Result<Typed> {
-        if compared_row(value).is_some() {
+        if row_items(unnested(value)).is_some() {
             let (test, joint) = operators_of_in(negated);
             let mut tests = Vec::new();
             for item in list {

@@ -193,7 +193,12 @@ impl Binder<'_> {
         // It is read for each outer row, and up to three times. Calls that wait must stay where the plan around them sees them.
         let draws = in_order::is_volatile(&bound.plan) && !in_order::is_needed(&bound.plan);
         let bound = match draws && self.acts.is_none() {
-            true => super::common_rows::table(self.qualifier("compared rows"), bound, None)?,
+            true => super::common_rows::table(
+                self.qualifier("compared rows"),
+                bound,
+                None,
+                &mut self.ctid_columns,
+            )?,
             false => bound,
         };
         // The row's parts are seen from inside of the subquery.

@@ -30,6 +30,24 @@ impl Binder<'_> {
         to: Option<&CompositeType>,
         site: &Site<'_>,
     ) -> Result<Typed> {
+        let values = self.row_values(items, site)?;
+        let mut fields: Fields = (1..).map(|n| format!("f{n}")).zip(values).collect();
+        let own = anonymous(&fields);
+        if let Some(to) = to {
+            to.check_cast(&own, CastContext::Explicit)?;
+            for ((_, value), ty) in fields.iter_mut().zip(to.field_types()) {
+                *value = self.coerce(value.clone(), ty, true)?;
+            }
+        }
+        self.record("record of", to.unwrap_or(&own), fields)
+    }
+
+    /// The values of `ROW(a, t.*)`.
+    pub(super) fn row_values(
+        &mut self,
+        items: &[&ast::Expr],
+        site: &Site<'_>,
+    ) -> Result<Vec<Typed>> {
         let mut values = Vec::with_capacity(items.len());
         for item in items {
             match self.expansion(item, site)? {
@@ -41,15 +59,7 @@ impl Binder<'_> {
             let message = format!("ROW expressions can have at most {MAX_FIELDS} entries");
             return Err(Error::new(SqlState::TOO_MANY_COLUMNS, message));
         }
-        let mut fields: Fields = (1..).map(|n| format!("f{n}")).zip(values).collect();
-        let own = anonymous(&fields);
-        if let Some(to) = to {
-            to.check_cast(&own, CastContext::Explicit)?;
-            for ((_, value), ty) in fields.iter_mut().zip(to.field_types()) {
-                *value = self.coerce(value.clone(), ty, true)?;
-            }
-        }
-        self.record("record of", to.unwrap_or(&own), fields)
+        Ok(values)
     }
 
     /// Before an expression is bound that will be converted to `to`: parameters that are fields of its `ROW(…)`, also within

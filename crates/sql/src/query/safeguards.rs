@@ -219,7 +219,7 @@ fn has_call(term: &Term) -> bool {
     term.exists(is_call).unwrap_or(true)
 }
 
-fn unknown(input: &Step) -> Step {
+pub(super) fn unknown(input: &Step) -> Step {
     Arc::new(OneInput::new(Unknown, Arc::clone(input)))
 }
 

@@ -6,7 +6,7 @@ use super::binder::{Binder, Bound};
 use super::errors::from_datafusion;
 use super::expressions::Site;
 use super::grouping::{above_groups, check_grouped};
-use super::ordering::SortKey;
+use super::ordering::{Ending, SortKey};
 use super::row_order;
 use super::scope::{Scope, Typed};
 use super::select_list::ChangeList;
@@ -103,6 +103,7 @@ impl Binder<'_> {
         scope.keys = WrittenKeys::of(select, order);
         let scope = scope;
         let mut items = self.items(&select.projection, &scope, of_change)?;
+        let ctids = Vec::from_iter((0..items.len()).filter(|at| self.is_ctid(&items[*at].value)));
         let full = Site {
             scope: &scope,
             clause: "SELECT",
@@ -252,16 +253,27 @@ impl Binder<'_> {
                 SortKey::Output(_) => None,
             });
         let mut all = Vec::from_iter(items.iter_mut().map(|it| &mut it.value.expr).chain(extra));
+        let mut has_sets = false;
         // Sets that are arguments of others come first.
         loop {
             let sets = collect(all.iter().map(|it| &**it), is_innermost_set);
             if sets.is_empty() {
                 break;
             }
+            has_sets = true;
             plan = self.unnest(plan, &sets, all.iter_mut().map(|it| &mut **it))?;
         }
         self.lock_clauses(locks, &scope, select)?;
-        self.output(plan, items, keys, order, distinct, distinct_on)
+        let ending = Ending {
+            keys,
+            order,
+            distinct,
+            distinct_on,
+            has_sets,
+            locks_rows: !locks.is_empty(),
+            ctids,
+        };
+        self.output(plan, items, ending)
     }
 
     /// Takes sets in the select list apart, all in step.

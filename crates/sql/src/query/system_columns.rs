@@ -108,7 +108,7 @@ impl Binder<'_> {
         operand: Typed,
         shape: fn(SqlType) -> SqlType,
     ) -> Result<Typed> {
-        if !operand.is_unknown() || !is_ctid(value) {
+        if !operand.is_unknown() || value.ty.is_array() || !self.is_ctid(value) {
             return Ok(operand);
         }
         let bytes = self.coerce(operand, &shape(SqlType::Bytea), false)?;
@@ -123,7 +123,8 @@ impl Binder<'_> {
         right: &Typed,
     ) -> Result<Option<Typed>> {
         let fits = |key: &Typed, other: &Typed| {
-            key.ty == SqlType::Bytea && (TID.is(&other.ty) || other.is_unknown() && is_ctid(key))
+            key.ty == SqlType::Bytea
+                && (TID.is(&other.ty) || other.is_unknown() && self.is_ctid(key))
         };
         if !fits(left, right) {
             return match operator.swap().filter(|_| fits(right, left)) {
@@ -151,8 +152,28 @@ impl Binder<'_> {
         }
         Ok(Some(test))
     }
-}
 
-fn is_ctid(value: &Typed) -> bool {
-    matches!(&value.expr, Expr::Column(it) | Expr::OuterReferenceColumn(_, it) if it.name == super::ROW_KEY)
+    /// Whether a value is some row's `ctid`, or an array of them. Its type does not tell.
+    pub(super) fn is_ctid(&self, value: &Typed) -> bool {
+        *value.ty.without_array() == SqlType::Bytea && self.hands_on_ctid(&value.expr)
+    }
+
+    fn hands_on_ctid(&self, expr: &Expr) -> bool {
+        let is_named = |name: &str| name == super::ROW_KEY || self.ctid_columns.contains(name);
+        let any = |values: &[Expr]| values.iter().any(|it| self.hands_on_ctid(it));
+        match expr {
+            Expr::Column(it) | Expr::OuterReferenceColumn(_, it) => is_named(&it.name),
+            Expr::ScalarSubquery(it) => is_named(it.subquery.schema().field(0).name()),
+            Expr::AggregateFunction(call) => any(&call.params.args),
+            Expr::WindowFunction(call) => any(&call.params.args),
+            Expr::ScalarFunction(call) => any(&call.args),
+            Expr::Case(case) => {
+                let results = case.when_then_expr.iter().map(|(_, then)| then);
+                results
+                    .chain(&case.else_expr)
+                    .any(|it| self.hands_on_ctid(it))
+            }
+            _ => false,
+        }
+    }
 }

@@ -113,7 +113,10 @@ impl VirtualData {
         let rows =
             crate::pg_catalog::grants::complete(&self.table, context, rows.map_err(external)?);
 
-        let rows = crate::statistics::views::complete(&self.table, context, rows)
+        let mut rows = crate::statistics::views::complete(&self.table, context, rows)
+            .await
+            .map_err(external)?;
+        crate::pg_catalog::server::add_last_values(&self.table, wanted, context, &mut rows)
             .await
             .map_err(external)?;
         let mut arrays = Vec::with_capacity(wanted.len());

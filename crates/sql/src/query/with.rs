@@ -83,7 +83,8 @@ impl Binder<'_> {
             let bound = match once && !is_part && self.acts.is_none() {
                 true => {
                     let qualifier = self.qualifier(&name);
-                    common_rows::table(qualifier, bound, outermost.then_some(name.as_str()))?
+                    let outermost = outermost.then_some(name.as_str());
+                    common_rows::table(qualifier, bound, outermost, &mut self.ctid_columns)?
                 }
                 false => bound,
             };

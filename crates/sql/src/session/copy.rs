@@ -238,7 +238,7 @@ impl Session {
         let deferred = limit.run(serving.server.run(end)).await?;
         drop(serving);
         self.active_mut()?.deferred.append(deferred);
-        Ok(())
+        self.note_reads(&copy.ctx)
     }
 
     /// CopyFail.

@@ -120,21 +120,6 @@ impl Effects {
         })
     }
 
-    /// The same as far as this node knows, without what this session has not used.
-    pub(super) fn known_state(
-        &self,
-        instance: &Instance,
-        sequence: &Sequence,
-    ) -> Option<(i64, bool)> {
-        let known = instance.sequences.known_state(sequence)?;
-        let values = self.shared.sequences.lock();
-        let own = values.batches.get(&sequence.oid).map(|it| it.batch);
-        Some(
-            own.filter(|it| it.state() == known)
-                .map_or(known, |it| it.used_state()),
-        )
-    }
-
     pub(super) fn give_up_batch(&self, sequence: ObjectId) -> Option<Batch> {
         let held = self.shared.sequences.lock().batches.remove(&sequence);
         held.map(|it| it.batch)

@@ -34,6 +34,8 @@ pub struct SessionShared {
     pub(super) sequences: Mutex<SequenceValues>,
     /// Their `drawn` is of this transaction.
     pub(super) has_drawn: AtomicBool,
+    /// The time of its last UUID of version 7.
+    uuid_ticks: Mutex<u64>,
     pub(super) statements: Listed<ListedStatement>,
     pub(super) cursors: Listed<ListedCursor>,
     pub(crate) advisory: Arc<AdvisoryLocks>,
@@ -76,6 +78,7 @@ impl SessionShared {
             modes: ShownModes::default(),
             sequences: Mutex::default(),
             has_drawn: AtomicBool::new(false),
+            uuid_ticks: Mutex::default(),
             statements: Listed::default(),
             cursors: Listed::default(),
             channels: Mutex::default(),
@@ -265,9 +268,10 @@ impl SessionEffects for Effects {
         row.unwrap_or_else(|error| MaybeReady::ready(Err(error)))
     }
 
-    fn sequence_state(&self, sequence: ObjectId) -> Option<(i64, bool)> {
-        let instance = self.shared.instance().ok()?;
-        self.known_state(&instance, self.catalog.sequence(sequence)?)
+    fn next_uuid_ticks(&self, ticks: u64) -> u64 {
+        let mut last = self.shared.uuid_ticks.lock();
+        *last = ticks.max(*last + 1);
+        *last
     }
 
     fn prepared_statements(&self) -> Vec<Arc<ListedStatement>> {

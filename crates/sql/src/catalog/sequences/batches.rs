@@ -53,11 +53,6 @@ impl Batch {
     pub fn state(&self) -> (i64, bool) {
         (self.last.last, self.last.called)
     }
-
-    /// The same if the values that are left had not been given.
-    pub fn used_state(&self) -> (i64, bool) {
-        (self.at.last, self.at.called)
-    }
 }
 
 impl Sequences {
@@ -98,7 +93,7 @@ impl Sequences {
         }
     }
 
-    /// Another node has served this batch: see [`Sequences::known_state`].
+    /// Another node has served this batch, so this one's reservation is over.
     pub fn note_served(&self, sequence: &Sequence, batch: &Batch) {
         let entry = self.entry(sequence);
         let mut state = entry.state.lock();

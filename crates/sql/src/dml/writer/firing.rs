@@ -36,6 +36,40 @@ pub struct Begun {
     in_leaves: Option<Vec<usize>>,
 }
 
+impl Begun {
+    pub(super) fn is_like(&self, other: &Begun) -> bool {
+        (self.table, self.event, self.role) == (other.table, other.event, other.role)
+    }
+
+    /// Takes over the triggers and rows of the same change by an earlier part of the statement.
+    pub(super) fn absorb(&mut self, mut earlier: Begun) -> Result<()> {
+        self.triggers.extend(earlier.triggers);
+        self.triggers.sort_unstable();
+        self.triggers.dedup();
+        if earlier.tables.is_empty() {
+            return Ok(());
+        }
+        for (all, own) in earlier.tables.iter_mut().zip(self.tables.drain(..)) {
+            earlier.memory.add_bytes(own.memory_size())?;
+            if let (Datum::Array(all), Datum::Array(own)) = (all, own) {
+                append(all, Arc::unwrap_or_clone(own).elements);
+            }
+        }
+        (self.tables, self.memory) = (earlier.tables, earlier.memory);
+        Ok(())
+    }
+}
+
+/// Adds rows to a transition table.
+fn append(table: &mut Arc<Array>, rows: impl IntoIterator<Item = Datum>) {
+    let table = Arc::make_mut(table);
+    table.elements.extend(rows);
+    *table = Array::from_elements(
+        table.element_type.clone(),
+        std::mem::take(&mut table.elements),
+    );
+}
+
 impl Writer<'_> {
     /// To be called before rows are changed so. `columns`: those that an UPDATE sets.
     pub async fn begin_event(
@@ -113,7 +147,10 @@ impl Writer<'_> {
                     Array::from_elements(SqlType::Composite(trigger.row_type.clone()), Vec::new());
                 begun.tables.resize(2, Datum::Array(Arc::new(empty)));
             }
-            if !trigger.trigger.for_each_row {
+            let parts = self.ctx.parts.as_ref();
+            if !trigger.trigger.for_each_row
+                && parts.is_none_or(|it| it.begin_trigger(trigger.trigger.oid, event))
+            {
                 let _loan = self.ctx.lend(self.txn);
                 trigger
                     .fire_for_statement(Timing::Before, event, &[], self.ctx)
@@ -225,6 +262,18 @@ impl Writer<'_> {
         returned.await.map(Some)
     }
 
+    /// Whether an AFTER ROW trigger is concerned by what has begun.
+    pub fn fires_after_rows(&self) -> Result<bool> {
+        for begun in &self.events {
+            let all = &self.set.get(begun.table)?.triggers;
+            let mut own = begun.triggers.iter().map(|number| &all[*number].trigger);
+            if own.any(|it| it.for_each_row && it.timing == Timing::After) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Queues the AFTER ROW triggers of a row that was written.
     pub(super) async fn after_row(
         &mut self,
@@ -244,12 +293,7 @@ impl Writer<'_> {
         for (table, row) in begun.tables.iter_mut().zip(&rows) {
             if let (Datum::Array(table), Datum::Record(_)) = (table, row) {
                 begun.memory.add_bytes(row.memory_size())?;
-                let table = Arc::make_mut(table);
-                table.elements.push(row.clone());
-                *table = Array::from_elements(
-                    table.element_type.clone(),
-                    std::mem::take(&mut table.elements),
-                );
+                append(table, [row.clone()]);
             }
         }
         for (number, trigger) in triggers {

@@ -35,9 +35,10 @@ impl std::fmt::Debug for Unfinished {
 }
 
 impl Unfinished {
-    /// Returns what waits for the end of the transaction.
+    /// Returns what waits for the end of the transaction. A statement trigger that `later` parts have, too, is left to them.
     pub async fn finish(
         self,
+        later: &mut [Unfinished],
         txn: &mut Transaction,
         ctx: &StatementContext,
     ) -> Result<DeferredChecks> {
@@ -45,6 +46,13 @@ impl Unfinished {
         let mut writer = Writer::new(&self.set, txn, &ctx);
         writer.events = self.events;
         writer.run_checks(self.pending).await?;
+        for begun in std::mem::take(&mut writer.events) {
+            let mut others = later.iter_mut().flat_map(|part| &mut part.events);
+            match others.find(|other| other.is_like(&begun)) {
+                Some(other) => other.absorb(begun)?,
+                None => writer.events.push(begun),
+            }
+        }
         writer.end_events().await?;
         Ok(DeferredChecks::of(&self.set, writer.deferred))
     }
@@ -62,6 +70,13 @@ impl Writer<'_> {
             pending: std::mem::take(&mut self.earlier),
             events: std::mem::take(&mut self.events),
         }))
+    }
+
+    /// Moves what is due to the end of `held`, because more rows follow.
+    pub fn hold_back(&mut self, held: &mut Backlog<Pending>) -> Result<()> {
+        self.put_aside()?;
+        let mut due = std::mem::take(&mut self.earlier).into_items();
+        due.try_for_each(|it| held.push(it?, self.txn))
     }
 
     pub(super) fn put_aside(&mut self) -> Result<()> {
