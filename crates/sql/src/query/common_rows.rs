@@ -18,6 +18,7 @@ use super::memory::KeptRows;
 use super::nested::{free_references, settle};
 use super::runtime::bind_parameters;
 use super::statement::Statement;
+use super::working_table::WorkingTable;
 use crate::arrow_bridge::field;
 use crate::context::StatementContext;
 use crate::walk::WalkPlan;
@@ -27,7 +28,6 @@ use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Column, DataFusionError, Result as DfResult, TableReference};
 use datafusion::datasource::DefaultTableSource;
-use datafusion::datasource::cte_worktable::CteWorkTable;
 use datafusion::datasource::{provider_as_source, source_as_provider};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};
@@ -172,7 +172,7 @@ pub(super) fn table(
 }
 
 /// Whether a plan scans the working table of a recursion around it.
-fn reads_working_table(plan: &LogicalPlan) -> bool {
+pub(super) fn reads_working_table(plan: &LogicalPlan) -> bool {
     let mut read = Vec::new();
     let mut own = Vec::new();
     let walked = plan.apply_throughout(|node| {
@@ -191,7 +191,7 @@ fn reads_working_table(plan: &LogicalPlan) -> bool {
 
 fn is_working_table(scan: &TableScan) -> bool {
     source_as_provider(&scan.source)
-        .is_ok_and(|table| table.downcast_ref::<CteWorkTable>().is_some())
+        .is_ok_and(|table| table.downcast_ref::<WorkingTable>().is_some())
 }
 
 /// The WITH query behind a scan's source, as it was bound.

@@ -156,6 +156,7 @@ pub mod virtual_table;
 mod window_frames;
 pub(crate) mod windows;
 pub(crate) mod with;
+mod working_table;
 mod written_keys;
 mod xml;
 

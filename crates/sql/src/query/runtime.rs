@@ -86,6 +86,7 @@ impl Runtime {
         physical.push(Arc::new(crate::cross_shard::PushToNodes));
         physical.push(Arc::new(super::pauses::Pauses));
         physical.push(Arc::new(Bounded));
+        physical.push(Arc::new(super::working_table::Rounds));
         let template = SessionStateBuilder::new()
             .with_config(config)
             .with_runtime_env(environment.clone())

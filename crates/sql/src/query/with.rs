@@ -9,7 +9,7 @@ use super::output_columns::rename;
 use super::scope::Scope;
 use super::set_operations::unequal_columns;
 use super::traversal::{Added, Term};
-use crate::functions::Volatility;
+use crate::functions::{ScalarFunction, Volatility};
 use crate::walk::WalkPlan;
 use datafusion::common::Column;
 use datafusion::common::metadata::FieldMetadata;
@@ -68,6 +68,10 @@ impl Binder<'_> {
             };
             let volatile = self.volatility == Volatility::Volatile;
             self.saw_volatility(volatility);
+            if around.is_some_and(|query| mentions(query, &name) > mentions(&cte.query, &name) + 1)
+            {
+                refuse_volatile_rounds(&bound.plan)?;
+            }
             let once = match &cte.materialized {
                 Some(ast::CteAsMaterialized::Materialized) => true,
                 Some(ast::CteAsMaterialized::NotMaterialized) if !volatile && !recursive => false,
@@ -170,7 +174,10 @@ impl Binder<'_> {
                 .collect::<Vec<_>>(),
         ));
         start.plan = self.labelled(start.plan, &start.columns)?;
-        let table = datafusion::datasource::cte_worktable::CteWorkTable::new(&working, schema);
+        let table = super::working_table::WorkingTable {
+            name: working.clone(),
+            schema,
+        };
         let source = datafusion::datasource::provider_as_source(std::sync::Arc::new(table));
         let scan = LogicalPlanBuilder::scan(
             datafusion::common::TableReference::bare(working.clone()),
@@ -258,6 +265,20 @@ impl Binder<'_> {
             .and_then(|b| b.build())
             .map_err(from_datafusion)
     }
+}
+
+/// A WITH query over a working table runs for each of its readers, who must all get the same rows.
+fn refuse_volatile_rounds(plan: &LogicalPlan) -> Result<()> {
+    let is_volatile = |function: &ScalarFunction| function.volatility == Volatility::Volatile;
+    if common_rows::reads_working_table(plan)
+        && super::in_order::site_of_call(plan, is_volatile).is_some()
+    {
+        return Err(Error::unsupported(
+            "a volatile WITH query over a recursive reference that is read more than once",
+        )
+        .hint("Call the function in the select list of the recursive term."));
+    }
+    Ok(())
 }
 
 /// Whether a subquery of an expression names `table`.
