@@ -1,22 +1,18 @@
 //! ALTER TABLE … ALTER COLUMN.
 
-use super::alter_sequence::change_type;
-use super::constraints::{Pending, columns_used, has_subquery, is_unique, parse_expression};
+use super::constraints::{Pending, parse_expression};
 use super::context::DdlContext;
-use super::create_table::{column_type, default_text};
+use super::create_table::default_text;
 use super::drop::remove_sequence;
 use super::names::{ident, quote_ident};
-use super::rewrite::{self, NewValue};
 use super::rows;
 use super::sequence::owned_sequence;
 use crate::catalog::descriptor::*;
 use crate::catalog::inheritance::Part;
-use sqlparser::ast::{self, AlterColumnOperation, DataType, Expr, GeneratedAs, Ident};
-use std::collections::BTreeMap;
+use sqlparser::ast::{self, AlterColumnOperation, Expr, GeneratedAs, Ident};
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use types::row::same_storage;
-use types::{Error, Result, SqlState, SqlType};
+use types::{Error, Result, SqlState};
 
 pub(super) async fn alter_column(
     d: &mut DdlContext<'_>,
@@ -66,12 +62,8 @@ pub(super) async fn alter_column(
             refuse_generated(table, column)?;
             column.default = None;
         }
-        AlterColumnOperation::SetDataType {
-            data_type, using, ..
-        } => {
-            set_data_type(d, table, position, data_type, using.as_ref()).await?;
-            return super::domain::check_column(d, table.oid, position).await;
-        }
+        // It was not refused on its way here. `retype` does it together with the others of its statement.
+        AlterColumnOperation::SetDataType { .. } => return Ok(()),
         AlterColumnOperation::AddGenerated {
             generated_as,
             sequence_options,
@@ -127,232 +119,6 @@ pub(super) async fn drop_identity(
     if let Some(sequence) = sequence {
         let sequence = d.lock_sequence(sequence).await?;
         remove_sequence(d, &sequence).await?;
-    }
-    Ok(())
-}
-
-async fn set_data_type(
-    d: &mut DdlContext<'_>,
-    table: &Arc<Table>,
-    position: usize,
-    data_type: &DataType,
-    using: Option<&Expr>,
-) -> Result<()> {
-    let old = &table.columns[position];
-    let (collation, using) = syntax::collation::collation_and_using(using);
-    let mut sql_type = column_type(d, &old.name, data_type).await?;
-    if let Some(name) = &collation {
-        sql_type = super::collation::resolve(d, name)?.applied_to(&sql_type)?;
-    }
-    if old.generated.is_some() && using.is_some() {
-        return Err(Error::new(
-            SqlState::INVALID_COLUMN_DEFINITION,
-            "cannot specify USING when altering type of generated column",
-        ));
-    }
-    if let Some(view) = super::view_text::views_of_column(d, table, position)?.first() {
-        return Err(Error::new(
-            SqlState::FEATURE_NOT_SUPPORTED,
-            "cannot alter type of a column used by a view or rule",
-        )
-        .detail(format!(
-            "rule _RETURN on view {} depends on column \"{}\"",
-            view.name, old.name
-        )));
-    }
-    super::publication::parts::refuse_new_type(d.catalog, table, position)?;
-    let mut changed = (**table).clone();
-    let column = &mut changed.columns[position];
-    column.sql_type = sql_type.clone();
-    column.domain = d.domain(data_type).await?;
-    column.written = super::create_table::written(d, data_type, collation.as_ref())?;
-    if let Some(text) = &column.default {
-        let value = parse_expression(text)?;
-        let probe = column.clone();
-        column.default = default_text(d, &probe, &value).map_err(|_| {
-            Error::new(
-                SqlState::DATATYPE_MISMATCH,
-                format!(
-                    "default for column \"{}\" cannot be cast automatically to type {}",
-                    probe.name,
-                    sql_type.bare_name()
-                ),
-            )
-        })?;
-    }
-    if column.identity.is_some() && !sql_type.is_integer() {
-        return Err(Error::new(
-            SqlState::INVALID_PARAMETER_VALUE,
-            "identity column type must be smallint, integer, or bigint",
-        ));
-    }
-    if let Some(sequence) = column.owned_sequence.filter(|_| column.identity.is_some()) {
-        let mut sequence = (*d.lock_sequence(sequence).await?).clone();
-        change_type(&mut sequence, sql_type.clone())?;
-        sequence.version += 1;
-        d.put(Descriptor::Sequence(sequence))?;
-    }
-    check_foreign_keys(d, table, position, &old.sql_type, &sql_type)?;
-    recheck_expressions(d, &mut changed, position)?;
-    for index in (changed.indexes.iter()).filter(|it| super::vector_index::is_method(&it.method)) {
-        super::vector_index::check_column(&changed, index)?;
-    }
-    let shared = Arc::new(changed.clone());
-    for at in 0..shared.indexes.len() {
-        super::exclusion::excluder(d, &shared, at)?;
-    }
-    let only_wider = using.is_none() && is_widening(&old.sql_type, &sql_type);
-    let in_place = only_wider && same_storage(&old.sql_type, &sql_type);
-    if in_place {
-        d.put_table(changed)?;
-        return Ok(());
-    }
-    let is_empty = rows::has_stayed_empty(d, table).await?;
-    let source = match using {
-        Some(expression) => {
-            if has_subquery(expression) {
-                return Err(Error::new(
-                    SqlState::FEATURE_NOT_SUPPORTED,
-                    "cannot use subquery in transform expression",
-                ));
-            }
-            if !is_empty && !only_casts(expression, &old.name) {
-                super::replicated::refuse_computed(table, "USING with more than a cast")?;
-            }
-            expression.clone()
-        }
-        None => Expr::Identifier(Ident::with_quote('"', &old.name)),
-    };
-    let found = d
-        .analyser
-        .expression(d.catalog, Some(table), &source, Some(&sql_type))
-        .map_err(|error| match error.state {
-            SqlState::DATATYPE_MISMATCH | SqlState::CANNOT_COERCE if using.is_none() => {
-                let name = quote_ident(&old.name);
-                Error::new(
-                    SqlState::DATATYPE_MISMATCH,
-                    format!(
-                        "column \"{}\" cannot be cast automatically to type {}",
-                        old.name,
-                        sql_type.bare_name()
-                    ),
-                )
-                .hint(format!(
-                    "You might need to specify \"USING {name}::{}\".",
-                    sql_type.name()
-                ))
-            }
-            _ => error,
-        });
-    if is_empty {
-        // A migration that would fail on rows fails without them, too. What cannot be computed here need not be.
-        return match found {
-            Err(error) if error.state != SqlState::FEATURE_NOT_SUPPORTED => Err(error),
-            _ => d.put_table(changed).map(drop),
-        };
-    }
-    let found = found?;
-    changed.data_id = d.data_id_for(&changed).await?;
-    for column in &mut changed.columns {
-        column.missing = None;
-    }
-    let new = d.put_table(changed)?;
-    let replaced = BTreeMap::from([(position, NewValue::Of(found.expression))]);
-    rewrite::rewrite(d, table, &new, &replaced).await
-}
-
-fn only_casts(expression: &Expr, column: &str) -> bool {
-    match expression {
-        Expr::Cast { expr, .. } | Expr::Nested(expr) => only_casts(expr, column),
-        Expr::Identifier(name) => ident(name) == column,
-        _ => false,
-    }
-}
-
-/// Types between which every value stays what it is, so rows need no look.
-fn is_widening(old: &SqlType, new: &SqlType) -> bool {
-    match (old, new) {
-        _ if old == new => true,
-        (SqlType::Varchar(_) | SqlType::Text, SqlType::Text | SqlType::Varchar(None)) => true,
-        (SqlType::Varchar(Some(a)), SqlType::Varchar(Some(b))) => a <= b,
-        (SqlType::Numeric(_), SqlType::Numeric(None)) => true,
-        (SqlType::Interval(_), SqlType::Interval(None)) => true,
-        _ if old.is_datetime() && old.same_base(new) => new.typmod() == -1,
-        (SqlType::Numeric(Some((p, s))), SqlType::Numeric(Some((q, t)))) => s == t && p <= q,
-        _ => false,
-    }
-}
-
-/// A key column may only change within what the other side compares with.
-fn check_foreign_keys(
-    d: &DdlContext<'_>,
-    table: &Table,
-    position: usize,
-    old: &SqlType,
-    new: &SqlType,
-) -> Result<()> {
-    if super::constraints::keys_compare(old, new) {
-        return Ok(());
-    }
-    let own = table
-        .foreign_keys
-        .iter()
-        .any(|key| key.columns.contains(&position));
-    let of_others = d.catalog.referencing_tables(table.oid).any(|other| {
-        other.foreign_keys.iter().any(|key| {
-            key.referenced_table == table.oid
-                && key.referenced_columns.contains(&position)
-                && is_unique(table, &key.referenced_columns)
-        })
-    });
-    if own || of_others {
-        return Err(Error::unsupported(
-            "changing the type of a column in a foreign key",
-        ));
-    }
-    Ok(())
-}
-
-/// Checks, generated columns and index expressions over the column must still make sense.
-fn recheck_expressions(d: &DdlContext<'_>, changed: &mut Table, position: usize) -> Result<()> {
-    let shared = Arc::new(changed.clone());
-    let uses = |text: &str| -> Result<Option<Expr>> {
-        let expression = parse_expression(text)?;
-        Ok(columns_used(&shared, &expression)
-            .contains(&position)
-            .then_some(expression))
-    };
-    for check in &shared.checks {
-        if let Some(expression) = uses(&check.expression)? {
-            d.analyser
-                .expression(d.catalog, Some(&shared), &expression, Some(&SqlType::Bool))?;
-        }
-    }
-    for (_, column) in shared.live_columns() {
-        if let Some(text) = &column.generated
-            && uses(text)?.is_some()
-        {
-            return Err(Error::new(
-                SqlState::SYNTAX_ERROR,
-                "cannot alter type of a column used by a generated column",
-            )
-            .detail(format!(
-                "Column \"{}\" is used by generated column \"{}\".",
-                shared.columns[position].name, column.name
-            )));
-        }
-    }
-    for index in &mut changed.indexes {
-        for column in &mut index.columns {
-            if let IndexKey::Expression(text, sql_type) = &mut column.key
-                && let Some(expression) = uses(text)?
-            {
-                *sql_type = d
-                    .analyser
-                    .expression(d.catalog, Some(&shared), &expression, None)?
-                    .sql_type;
-            }
-        }
     }
     Ok(())
 }
@@ -451,14 +217,5 @@ mod tests {
             rename_in("a > 0 AND lower(b) = 'a'", "a", "New").unwrap(),
             "\"New\" > 0 AND lower(b) = 'a'"
         );
-    }
-
-    #[test]
-    fn widening() {
-        let varchar = |n| SqlType::Varchar(Some(n));
-        assert!(is_widening(&varchar(5), &varchar(10)));
-        assert!(!is_widening(&varchar(10), &varchar(5)));
-        assert!(is_widening(&varchar(10), &SqlType::Text));
-        assert!(!is_widening(&SqlType::Int4, &SqlType::Int8));
     }
 }

@@ -1,7 +1,7 @@
 //! ALTER TABLE.
 //!
 //! The actions of one statement are applied one after the other to the table's descriptor, in PostgreSQL's order ([`Pass`]); work on
-//! rows (building, checking, rewriting) follows each action at once.
+//! rows (building, checking, rewriting) follows each action at once. Only changes of types are made together ([`super::retype`]).
 
 use super::add_column::add_column;
 use super::alter_column;
@@ -14,6 +14,7 @@ use super::create_table::table_options;
 use super::drop_column::drop_column;
 use super::names::{ident, no_column, object_name, simple_name};
 use super::rename::{rename_column, rename_view_column};
+use super::retype::{NewType, change_types};
 use super::table_change;
 use super::{index, locality, namespace, online, rewrite, rows, sharding, validation};
 use crate::catalog::Relation;
@@ -65,19 +66,41 @@ pub(super) async fn alter_relation(
             if !leaves_work(changes) {
                 d.jobs = None;
             }
-            let mut changes: Vec<&TableChange> = changes.iter().collect();
-            changes.sort_by_key(|change| Pass::of(change));
-            for change in changes {
-                let table = d.lock_table(table.oid).await?;
-                super::materialized::check_change(&table, change)?;
-                let meant = super::not_null::dropped_by(&table, change);
-                let change = meant.as_ref().unwrap_or(change);
-                super::partition::alter(d, &table, change, only).await?;
-            }
+            apply_all(d, table.oid, changes, only).await?;
             Ok("ALTER TABLE")
         }
         other => alter_other(d, &other, &name, changes).await,
     }
+}
+
+async fn apply_all(
+    d: &mut DdlContext<'_>,
+    oid: ObjectId,
+    changes: &[TableChange],
+    only: bool,
+) -> Result<()> {
+    let new_types = Vec::from_iter(changes.iter().filter_map(NewType::of));
+    let before = match new_types.is_empty() {
+        true => Vec::new(),
+        false => super::partition::lock_tree(d, oid).await?,
+    };
+    let mut passes: BTreeMap<Pass, Vec<&TableChange>> = BTreeMap::new();
+    for change in changes {
+        passes.entry(Pass::of(change)).or_default().push(change);
+    }
+    for (pass, changes) in passes {
+        for change in changes {
+            let table = d.lock_table(oid).await?;
+            super::materialized::check_change(&table, change)?;
+            let meant = super::not_null::dropped_by(&table, change);
+            let change = meant.as_ref().unwrap_or(change);
+            super::partition::alter(d, &table, change, only).await?;
+        }
+        if pass == Pass::Retype {
+            Box::pin(change_types(d, &before, &new_types)).await?;
+        }
+    }
+    Ok(())
 }
 
 /// When an action takes place, wherever it stands in its statement.

@@ -375,37 +375,7 @@ async fn add_foreign_key(
     };
     refuse_duplicate(table, &name)?;
     for (from, to) in positions.iter().zip(&referenced_columns) {
-        let (from, to) = (&table.columns[*from], &referenced.columns[*to]);
-        if from.sql_type.collation() != to.sql_type.collation()
-            && keys_compare(&from.sql_type.uncollated(), &to.sql_type.uncollated())
-        {
-            return Err(Error::unsupported(
-                "a foreign key between columns of different collations",
-            ));
-        }
-        if !keys_compare(&from.sql_type, &to.sql_type)
-            && !are_converted(&from.sql_type, &to.sql_type)
-        {
-            if types::cast::can_cast(&from.sql_type, &to.sql_type)
-                == Some(types::cast::CastContext::Implicit)
-            {
-                let (from, to) = (from.sql_type.bare_name(), to.sql_type.bare_name());
-                return Err(Error::unsupported(format!(
-                    "a foreign key from type {from} to {to}"
-                )));
-            }
-            return Err(Error::new(
-                SqlState::DATATYPE_MISMATCH,
-                format!("foreign key constraint \"{name}\" cannot be implemented"),
-            )
-            .detail(format!(
-                "Key columns \"{}\" and \"{}\" are of incompatible types: {} and {}.",
-                from.name,
-                to.name,
-                from.sql_type.bare_name(),
-                to.sql_type.bare_name()
-            )));
-        }
+        check_key_types(&name, &table.columns[*from], &referenced.columns[*to])?;
     }
     let (on_delete, on_update) = (action(key.on_delete), action(key.on_update));
     if (positions.iter()).any(|at| table.columns[*at].generated.is_some()) {
@@ -526,8 +496,41 @@ pub(super) fn index_positions(index: &Index) -> Option<Vec<usize>> {
         .collect()
 }
 
+/// Whether the foreign key of this name can lead from one column to the other.
+pub(super) fn check_key_types(name: &str, from: &Column, to: &Column) -> Result<()> {
+    if from.sql_type.collation() != to.sql_type.collation()
+        && keys_compare(&from.sql_type.uncollated(), &to.sql_type.uncollated())
+    {
+        return Err(Error::unsupported(
+            "a foreign key between columns of different collations",
+        ));
+    }
+    if !keys_compare(&from.sql_type, &to.sql_type) && !are_converted(&from.sql_type, &to.sql_type) {
+        if types::cast::can_cast(&from.sql_type, &to.sql_type)
+            == Some(types::cast::CastContext::Implicit)
+        {
+            let (from, to) = (from.sql_type.bare_name(), to.sql_type.bare_name());
+            return Err(Error::unsupported(format!(
+                "a foreign key from type {from} to {to}"
+            )));
+        }
+        return Err(Error::new(
+            SqlState::DATATYPE_MISMATCH,
+            format!("foreign key constraint \"{name}\" cannot be implemented"),
+        )
+        .detail(format!(
+            "Key columns \"{}\" and \"{}\" are of incompatible types: {} and {}.",
+            from.name,
+            to.name,
+            from.sql_type.bare_name(),
+            to.sql_type.bare_name()
+        )));
+    }
+    Ok(())
+}
+
 /// Types whose values can be looked up in each other's keys.
-pub(super) fn keys_compare(from: &SqlType, to: &SqlType) -> bool {
+fn keys_compare(from: &SqlType, to: &SqlType) -> bool {
     let text = |t: &SqlType| matches!(t, SqlType::Text | SqlType::Varchar(_) | SqlType::Name);
     if from.collation().is_some() && from.collation() == to.collation() {
         return keys_compare(&from.uncollated(), &to.uncollated());

@@ -224,20 +224,7 @@ pub(super) fn index_columns(
                         "cannot use subquery in index expression",
                     ));
                 }
-                let found = d
-                    .analyser
-                    .expression(d.catalog, Some(table), expression, None)?;
-                if found.volatility != Volatility::Immutable {
-                    return Err(Error::new(
-                        INVALID_OBJECT_DEFINITION,
-                        "functions in index expression must be marked IMMUTABLE",
-                    ));
-                }
-                let sql_type = match found.sql_type {
-                    SqlType::Unknown => SqlType::Text,
-                    known => known,
-                };
-
+                let sql_type = key_type(d, table, expression)?;
                 let text = super::kept_expression::kept_text(d, Some(table), expression, None);
                 IndexKey::Expression(text, sql_type)
             }
@@ -250,6 +237,26 @@ pub(super) fn index_columns(
         });
     }
     Ok(out)
+}
+
+pub(super) fn key_type(
+    d: &DdlContext<'_>,
+    table: &Arc<Table>,
+    expression: &Expr,
+) -> Result<SqlType> {
+    let found = d
+        .analyser
+        .expression(d.catalog, Some(table), expression, None)?;
+    if found.volatility != Volatility::Immutable {
+        return Err(Error::new(
+            INVALID_OBJECT_DEFINITION,
+            "functions in index expression must be marked IMMUTABLE",
+        ));
+    }
+    Ok(match found.sql_type {
+        SqlType::Unknown => SqlType::Text,
+        known => known,
+    })
 }
 
 /// A key with a collation that it does not have by itself is an expression; `None` if it has that one.

@@ -90,25 +90,46 @@ impl Method {
             ..IndexTuning::default()
         };
         for (at, (given, column)) in create.columns.iter().zip(columns).enumerate() {
-            let sql_type = match &column.key {
-                IndexKey::Column(position) => &table.columns[*position].sql_type,
-                IndexKey::Expression(_, sql_type) => sql_type,
-            };
-            if is_ordered(&self.name) || *sql_type == SqlType::Json {
-                super::constraints::must_have_class(sql_type, &self.name)?;
-            }
+            let sql_type = type_of(table, column);
             if let Some(class) = &given.operator_class
                 && let Some(class) = self.class(d, class, sql_type)?
             {
                 tuning.classes.insert(at, class);
             }
-            let is_extended =
-                !tuning.classes.contains_key(&at) && self.plain_class(d, sql_type).is_some();
-            if self.name == "gin" && !is_extended {
-                self.must_accept(tuning.classes.get(&at), sql_type)?;
-            }
+            self.check_key(d, tuning.classes.get(&at), sql_type)?;
         }
         Ok(tuning)
+    }
+
+    /// Checks the keys of an index that exists, for the types that they have now.
+    pub fn check_keys(d: &DdlContext<'_>, table: &Table, index: &Index) -> Result<()> {
+        let Some(oid) = operator_classes::method_oid(&index.method) else {
+            return Ok(());
+        };
+        let method = Method {
+            name: index.method.clone(),
+            oid,
+        };
+        for (at, column) in index.columns.iter().enumerate() {
+            method.check_key(d, index.tuning.classes.get(&at), type_of(table, column))?;
+        }
+        Ok(())
+    }
+
+    fn check_key(
+        &self,
+        d: &DdlContext<'_>,
+        class: Option<&String>,
+        sql_type: &SqlType,
+    ) -> Result<()> {
+        if is_ordered(&self.name) || *sql_type == SqlType::Json {
+            super::constraints::must_have_class(sql_type, &self.name)?;
+        }
+        let is_extended = class.is_none() && self.plain_class(d, sql_type).is_some();
+        if self.name == "gin" && !is_extended {
+            self.must_accept(class, sql_type)?;
+        }
+        Ok(())
     }
 
     /// The default class that `btree_gin` or `btree_gist`, if it is installed, has for a plain type.
@@ -201,6 +222,13 @@ pub(crate) fn kind_of(table: &Table, index: &Index) -> Option<IndexKind> {
         true => IndexKind::Ordered,
         false => IndexKind::Covering,
     })
+}
+
+fn type_of<'t>(table: &'t Table, column: &'t IndexColumn) -> &'t SqlType {
+    match &column.key {
+        IndexKey::Column(position) => &table.columns[*position].sql_type,
+        IndexKey::Expression(_, sql_type) => sql_type,
+    }
 }
 
 fn is_ordered(method: &str) -> bool {

@@ -76,6 +76,8 @@ mod range_type;
 mod regions;
 mod rename;
 pub(crate) mod replicated;
+mod retype;
+mod revalidation;
 mod rewrite;
 mod role;
 mod routine;

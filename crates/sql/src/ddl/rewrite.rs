@@ -133,8 +133,10 @@ async fn new_row(
             ),
         };
     }
-    for (position, column) in new.live_columns() {
-        if column.not_null && row[position].is_null() {
+    for (position, column) in new.columns.iter().enumerate() {
+        if column.dropped {
+            row[position] = Datum::Null;
+        } else if column.not_null && row[position].is_null() {
             return Err(Error::new(
                 SqlState::NOT_NULL_VIOLATION,
                 format!(

@@ -5,7 +5,7 @@ use super::names::{ident, no_column, object_name};
 use super::rewrite::{self, NewValue};
 use super::view::quoted_ident;
 use super::{
-    DdlContext, alter_column, alter_constraint, alter_sequence, alter_table, locality, validation,
+    DdlContext, alter_column, alter_constraint, alter_sequence, alter_table, locality, revalidation,
 };
 use crate::catalog::descriptor::*;
 use crate::catalog::locality::LOCALITY;
@@ -269,20 +269,11 @@ async fn set_expression(
         &BTreeMap::from([(position, NewValue::Of(value.expression))]),
     )
     .await?;
-    for check in new.checks.iter().filter(|check| !check.not_valid) {
-        validation::check_rows(d, &new, check.oid).await?;
-    }
-    let mut tables: Vec<Arc<Table>> = d.catalog.referencing_tables(new.oid).cloned().collect();
-    tables.push(new);
-    for other in &tables {
-        for key in other.foreign_keys.iter().filter(|key| !key.not_valid) {
-            if other.oid == table.oid && key.columns.contains(&position)
-                || key.referenced_table == table.oid && key.referenced_columns.contains(&position)
-            {
-                let other = d.lock_table(other.oid).await?;
-                validation::check_rows(d, &other, key.oid).await?;
-            }
-        }
-    }
-    Ok(())
+    super::domain::check_column(d, table.oid, position).await?;
+    let column = revalidation::Replaced {
+        table: table.oid,
+        position,
+        has_other_values: true,
+    };
+    revalidation::check(d, &[column]).await
 }
