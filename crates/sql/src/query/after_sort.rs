@@ -48,6 +48,15 @@ pub(super) fn arrival() -> Expr {
     ScalarUDF::new_from_impl(function).call(Vec::new())
 }
 
+/// Whether an item of a projection is the [`arrival`]. It is volatile only so that DataFusion leaves it in its place.
+pub(crate) fn is_arrival(item: &Expr) -> bool {
+    match item {
+        Expr::Alias(alias) => is_arrival(&alias.expr),
+        Expr::ScalarFunction(call) => call.func.name() == ARRIVAL,
+        _ => false,
+    }
+}
+
 /// The keys that the query itself has.
 pub(super) fn without_arrival(order: &[SortExpr]) -> &[SortExpr] {
     match order {
@@ -106,7 +115,13 @@ fn is_postponed(item: &Expr) -> bool {
     let tells_order = |it: &ScalarFunction| {
         it.volatility == Volatility::Volatile && !UNORDERED.contains(&it.name)
     };
-    let guards_subquery = |it: &Expr| Ok(matches!(it, Expr::Case(_)) && contains_subquery(it));
+    let guards_subquery = |it: &Expr| {
+        Ok(match it {
+            Expr::Case(_) => contains_subquery(it),
+            Expr::BinaryExpr(both) => both.op.is_logic_operator() && contains_subquery(&both.right),
+            _ => false,
+        })
+    };
     (has_call(item, tells_order) || has_async_call(item))
         && !item.exists(guards_subquery).unwrap_or(true)
 }

@@ -13,6 +13,10 @@ use sqlparser::ast;
 use std::borrow::Cow;
 use types::{Error, Result, SqlState, SqlType};
 
+/// Rows of up to so many fields are ordered by a chain of comparisons, which an index can serve. Longer ones are halved: the
+/// chain would be too deep for the stack.
+const MAX_CHAINED_FIELDS: usize = 32;
+
 impl<'p> Binder<'p> {
     pub fn binary(
         &mut self,
@@ -160,6 +164,14 @@ impl<'p> Binder<'p> {
                     Operator::GtEq => Operator::Gt,
                     other => other,
                 };
+                if pairs.len() > MAX_CHAINED_FIELDS {
+                    let (front, back) = pairs.split_at(pairs.len() / 2);
+                    let less = self.row_comparison(front, strict)?;
+                    let equal = self.row_comparison(front, Operator::Eq)?;
+                    let rest =
+                        binary_expr(equal, Operator::And, self.row_comparison(back, operator)?);
+                    return Ok(binary_expr(less, Operator::Or, rest));
+                }
                 let (last, earlier) = pairs
                     .split_last()
                     .ok_or_else(|| Error::syntax("an empty row"))?;

@@ -13,6 +13,7 @@
 use super::choice::{Executor, Purpose, Request, RowPlans, Verdict};
 use crate::arrow_bridge::{arrow_type, sql_type_of};
 use crate::explain::PlanNode;
+use crate::query::after_sort::is_arrival;
 use crate::query::errors::from_datafusion;
 use crate::query::in_order::has_waiting_call;
 use crate::query::{AnalyzedQuery, KeptRows, barrier, in_memory, nested};
@@ -192,7 +193,7 @@ fn with_calls_apart(step: &LogicalPlan) -> Option<LogicalPlan> {
 
 /// Whether it matters how often and when the expression is evaluated.
 fn is_call(expr: &Expr) -> bool {
-    expr.is_volatile() || has_waiting_call(expr)
+    expr.is_volatile() && !is_arrival(expr) || has_waiting_call(expr)
 }
 
 pub(super) fn has_calls(plan: &LogicalPlan) -> bool {
