@@ -330,18 +330,21 @@ impl ShardServer for LocalShards {
     }
 
     fn follow(&self, shard: ShardId, follower: StoreId, request: FollowRequest) -> Answer<Closing> {
-        let closing = ready!(ready!(self.replica(shard)).close_for(follower, &request));
+        let replica = ready!(self.replica(shard));
+        let closing = ready!(replica.close_for(follower, &request));
         let shared = &self.replicas.shared;
         // Over regions little is put off, and replicas ask all the time.
         if !shared.is_spread.load(Ordering::Relaxed) {
-            shared.store_loop.hurry();
+            if replica.has_prepared() {
+                shared.store_loop.hurry();
+            }
             shared.store_loop.hurry_follower(shard, follower);
         }
         MaybeReady::ready(Ok(closing))
     }
 
     fn catch_up(&self, shard: ShardId, at: Timestamp) -> Answer<()> {
-        MaybeReady::pending(self.clone().close_here(ready!(self.replica(shard)), at))
+        self.start_catching_up(ready!(self.replica(shard)), at)
     }
 
     fn announce(&self, announcement: Announcement) -> Answer<()> {

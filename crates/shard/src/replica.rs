@@ -5,6 +5,7 @@
 //! stands in `leasing.rs`.
 
 mod beside_prepared;
+mod catching_up;
 mod committing;
 mod deciding;
 mod deferring;
@@ -268,6 +269,7 @@ pub struct Replica {
     /// See [`Replica::written_up_to`].
     written_index: AtomicU64,
     following: Mutex<Following>,
+    catching_up: Mutex<catching_up::CatchingUp>,
     /// The lease holder was asked for a closed timestamp, or its answer may count by now.
     pub(crate) closed_rose: Notify,
     /// A client waits for that.
@@ -387,6 +389,7 @@ impl Replica {
             holding: ArcSwapOption::empty(),
             written_index: AtomicU64::new(0),
             following: Mutex::default(),
+            catching_up: Mutex::default(),
             closed_rose: Notify::new(),
             hurry: Notify::new(),
             has_prepared: AtomicBool::new(false),

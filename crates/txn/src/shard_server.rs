@@ -187,7 +187,7 @@ pub trait ShardServer: Send + Sync {
         not_here()
     }
 
-    /// Asked of this node's replica without the lease: ends when `at` is closed there. It has no time limit.
+    /// Asked of this node's replica without the lease: ends when `at` is closed there, or that is given up. It goes on if it is dropped.
     fn catch_up(&self, _shard: ShardId, _at: Timestamp) -> Answer<()> {
         not_here()
     }

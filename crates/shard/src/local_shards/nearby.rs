@@ -3,6 +3,7 @@
 use super::LocalShards;
 use crate::replica::{Replica, Request, Shared};
 use crate::standing::{ANNOUNCEMENT_MILLIS, Receipts};
+use futures::channel::oneshot;
 use futures::future::{Either, join_all, select};
 use std::pin::pin;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use storage::Engine;
 use txn::gateway::{Connect, NEAREST_LAG};
-use txn::near::{Announcement, FollowRequest, NearRequest};
+use txn::near::{Announcement, NearRequest};
 use txn::shard_server::{Answer, Failure};
 use types::env::{BoxFuture, Env};
 use types::{MaybeReady, StoreId, Timestamp};
@@ -21,8 +22,6 @@ const FOLLOW_PAUSE: Duration = Duration::from_millis(150);
 const EAGER_PAUSE: Duration = Duration::from_millis(20);
 /// How long another region may take to answer: twice the way around the world.
 const FAR_PATIENCE: Duration = Duration::from_millis(600);
-/// Before a replica that catches up asks again because commits were in flight: a round of the log at first, then twice as long each time.
-const CATCH_UP_PAUSE: Duration = Duration::from_millis(1);
 
 /// How a store reaches the others.
 pub struct Peers {
@@ -85,29 +84,18 @@ impl LocalShards {
     }
 
     /// See [`txn::shard_server::ShardServer::catch_up`].
-    pub(super) async fn close_here(
-        self,
-        replica: Arc<Replica>,
-        at: Timestamp,
-    ) -> Result<(), Failure> {
-        let mut pause = CATCH_UP_PAUSE;
-        while replica.closed_at() < at {
-            let holder = replica.leader().filter(|it| *it != self.store);
-            let holder = (self.peers.connect)(holder.ok_or_else(|| replica.not_holder())?);
-            let request = FollowRequest {
-                generation: replica.descriptor().generation,
-                tables: Vec::new(),
-            };
-            let closing = holder.follow(replica.shard, self.store, request).await?;
-            if closing.closed >= at {
-                replica.close_when_applied(&closing).await;
-                self.replicas.shared.metrics.catch_ups.increment(1);
-                break;
-            }
-            self.clock.sleep(pause).await;
-            pause = FOLLOW_PAUSE.min(2 * pause);
-        }
-        Ok(())
+    pub(super) fn start_catching_up(&self, replica: Arc<Replica>, at: Timestamp) -> Answer<()> {
+        let Some(holder) = replica.holder_to_catch_up_with() else {
+            return MaybeReady::ready(Err(replica.not_holder()));
+        };
+        let (holder, clock) = ((self.peers.connect)(holder), Arc::clone(&self.clock));
+        let (done, ended) = oneshot::channel();
+        let task = async move {
+            replica.catch_up(at, &*holder, &*clock).await;
+            let _ = done.send(());
+        };
+        self.peers.env.spawn.spawn("catch-up", Box::pin(task));
+        MaybeReady::pending(async { ended.await.map_err(|_| super::holder_is_unknown()) })
     }
 
     /// Reads a key, or the keys from one to below another, as of a timestamp that is not closed here.

@@ -58,7 +58,7 @@ impl Replica {
     }
 
     /// Takes a single answer of the lease holder, without standing leases.
-    pub(crate) async fn close_when_applied(&self, closing: &Closing) {
+    pub(super) async fn close_when_applied(&self, closing: &Closing) {
         // 0 stands for rows that are not whole.
         let index = closing.index.max(1);
         loop {

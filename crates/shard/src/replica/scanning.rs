@@ -43,7 +43,10 @@ impl Replica {
         let holder =
             || Some(self.state.lock()).filter(|it| it.lease.is_some() && *at <= self.lease_end());
         let later = is_forward
-            .then(|| holder()?.table_changes.skip_head(&span.start, *at))
+            .then(|| match holder() {
+                Some(mut state) => state.table_changes.skip_head(&span.start, *at),
+                None => self.skip_closed_head(span, *at),
+            })
             .flatten();
         let start = later.as_ref().unwrap_or(&span.start);
         let page = mvcc::scan(
@@ -62,16 +65,16 @@ impl Replica {
             key::split_index_prefix(&span.start)
                 .is_some_and(|(table, ..)| end.starts_with(&key::table_prefix(table)))
         };
-        if is_forward
-            && page.deleted >= DeadHead::LEAST_ROWS
-            && is_of_one_table()
-            && let Some(mut state) = holder()
-        {
+        if is_forward && page.deleted >= DeadHead::LEAST_ROWS && is_of_one_table() {
             let span = Span {
                 start: Key::copy_from_slice(&span.start),
                 end: Key::copy_from_slice(end),
             };
-            state.table_changes.note_head(DeadHead { span, at: *at });
+            let head = DeadHead { span, at: *at };
+            match holder() {
+                Some(mut state) => state.table_changes.note_head(head),
+                None => self.note_closed_head(head, &page),
+            }
         }
         Ok(page)
     }

@@ -272,6 +272,20 @@ fn a_long_query_reads_the_latest_writes_at_its_own_replica() {
 }
 
 #[test]
+fn a_replica_skips_deleted_rows_only_as_of_their_snapshot() {
+    let setup = "SET phantom.executor = rows; DELETE FROM items WHERE id <= 50";
+    let with_first = |id| {
+        format!(
+            "{JOIN} WHERE (SELECT id FROM items WHERE id + c.id > 0 ORDER BY id LIMIT 1) = {id}"
+        )
+    };
+    let insert = "INSERT INTO items VALUES (7, 1) ON CONFLICT DO NOTHING";
+    let queries = vec![with_first(51), insert.to_owned(), with_first(7)];
+    let took = rows_and_round_trips(nodes_apart(MILLI), MILLI, setup, queries);
+    assert_eq!([took[0], took[2]], [(950, 2), (951, 2)]);
+}
+
+#[test]
 fn without_a_replica_a_long_query_gets_all_keys_and_pages() {
     let setup = "SET phantom.executor = rows;
         CREATE TABLE wide (id int PRIMARY KEY, filler text);
