@@ -459,8 +459,10 @@ impl World {
             && self.nodes().any(|it| it == node)
         {
             self.look_after(node)?;
-            let claims = self.executor.machines().observe(|| self.claims());
-            self.watch.look(self.now(), &claims)?;
+            if self.steps.is_multiple_of(1 + self.watch.skipped_steps) {
+                let claims = self.executor.machines().observe(|| self.claims());
+                self.watch.look(self.now(), &claims)?;
+            }
         }
         match self.board.lock().history.unexpected.take() {
             Some(what) => Err(what),

@@ -67,6 +67,7 @@ impl World {
         };
         let mut world = World::new(1, &options);
         world.watch.ignores_logs = true;
+        world.watch.skipped_steps = 16;
         world.options = node::Options::default();
         world.options.manager.load.busy_share = 0.0005;
         change(&mut world.options);

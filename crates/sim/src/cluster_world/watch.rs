@@ -16,6 +16,8 @@ pub(super) struct Watch {
     pub(super) shards: BTreeSet<u64>,
     /// Stores show nothing, which saves half of the time of a run with long entries. Shards are known by their leases then.
     pub(super) ignores_logs: bool,
+    /// Between two looks. In stories of many minutes and shards, a look after each step takes over a third of the time.
+    pub(super) skipped_steps: u64,
     raft: raft::Checker,
     leases: lease::Checker,
 }
