@@ -52,6 +52,22 @@ impl NewType<'_> {
             using,
         })
     }
+
+    /// Whether the column is just cast to its new type. Django and Alembic spell that out in a USING.
+    fn is_plain(&self) -> bool {
+        self.using.is_none_or(|using| self.is_own_value(using))
+    }
+
+    fn is_own_value(&self, value: &Expr) -> bool {
+        match value {
+            Expr::Cast {
+                expr, data_type, ..
+            } => data_type == self.data_type && self.is_own_value(expr),
+            Expr::Nested(expr) => self.is_own_value(expr),
+            Expr::Identifier(name) => ident(name) == self.column,
+            _ => false,
+        }
+    }
 }
 
 /// `tree`: a locked table and those below it, as they were before the statement.
@@ -79,7 +95,7 @@ async fn change_table(
             .column_position(&new.column)
             .ok_or_else(|| no_column(&table.name, &new.column))?;
         redefine(d, &table, &mut changed, position, new).await?;
-        columns.insert(position, new.using);
+        columns.insert(position, new);
     }
     for position in columns.keys() {
         recheck_expressions(d, &changed, *position)?;
@@ -105,22 +121,22 @@ async fn change_table(
     Ok(replaced)
 }
 
-/// Writes the changed table, and its rows if they need it. `columns`: by position, each with its USING.
+/// Writes the changed table, and its rows if they need it. `columns`: by position.
 async fn convert_rows(
     d: &mut DdlContext<'_>,
     table: &Arc<Table>,
     mut changed: Table,
-    columns: &BTreeMap<usize, Option<&Expr>>,
+    columns: &BTreeMap<usize, &NewType<'_>>,
 ) -> Result<Vec<Replaced>> {
     let is_empty = rows::has_stayed_empty(d, table).await?;
     let (mut replaced, mut values) = (Vec::new(), BTreeMap::new());
-    for (&position, &using) in columns {
+    for (&position, wanted) in columns {
         let (column, new) = (
             &table.columns[position],
             &changed.columns[position].sql_type,
         );
-        let old = &column.sql_type;
-        if using.is_none() && is_widening(old, new) && same_storage(old, new) {
+        let (old, using) = (&column.sql_type, wanted.using);
+        if wanted.is_plain() && is_widening(old, new) && same_storage(old, new) {
             continue;
         }
         match conversion(d, table, column, new, using, is_empty) {
@@ -136,7 +152,7 @@ async fn convert_rows(
         replaced.push(Replaced {
             table: table.oid,
             position,
-            has_other_values: using.is_some() || !stays_equal,
+            has_other_values: !(wanted.is_plain() && stays_equal),
         });
     }
     if is_empty || values.is_empty() {

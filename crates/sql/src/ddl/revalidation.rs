@@ -2,9 +2,12 @@
 
 use super::alter_table::current;
 use super::constraints::{check_key_types, columns_used, parse_expression};
+use super::names::ident;
 use super::{DdlContext, validation};
 use crate::catalog::descriptor::{ForeignKey, ObjectId};
+use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 use types::Result;
 
 /// A column of a locked table that was computed anew.
@@ -23,8 +26,9 @@ pub(super) async fn check(d: &mut DdlContext<'_>, columns: &[Replaced]) -> Resul
     for column in columns {
         let table = current(d, column.table)?;
         for check in table.checks.iter().filter(|it| !it.not_valid) {
-            if columns_used(&table, &parse_expression(&check.expression)?)
-                .contains(&column.position)
+            let condition = parse_expression(&check.expression)?;
+            if columns_used(&table, &condition).contains(&column.position)
+                || reads_whole_row(&table.name, &condition)
             {
                 checks.insert((table.oid, check.oid));
             }
@@ -71,4 +75,25 @@ pub(super) async fn check(d: &mut DdlContext<'_>, columns: &[Replaced]) -> Resul
         }
     }
     Ok(())
+}
+
+fn reads_whole_row(table: &str, condition: &Expr) -> bool {
+    let is_star = |argument: &FunctionArg| {
+        let (FunctionArg::Unnamed(arg)
+        | FunctionArg::Named { arg, .. }
+        | FunctionArg::ExprNamed { arg, .. }) = argument;
+        matches!(arg, FunctionArgExpr::QualifiedWildcard(_))
+    };
+    let found = syntax::walk::expressions(condition, |part| match part {
+        Expr::Identifier(name) if ident(name) == table => ControlFlow::Break(()),
+        Expr::QualifiedWildcard(..) => ControlFlow::Break(()),
+        Expr::Function(call) => match &call.args {
+            FunctionArguments::List(list) if list.args.iter().any(is_star) => {
+                ControlFlow::Break(())
+            }
+            _ => ControlFlow::Continue(()),
+        },
+        _ => ControlFlow::Continue(()),
+    });
+    found.is_break()
 }
