@@ -264,7 +264,8 @@ fn a_join_by_keys_takes_one_exchange_for_each_table_however_many_rows() {
 
 #[test]
 fn a_long_query_reads_the_latest_writes_at_its_own_replica() {
-    let query = format!("{JOIN} WHERE c.name || i.id LIKE '%.%'");
+    let next = "SELECT id FROM orders WHERE id >= i.id ORDER BY id LIMIT 1";
+    let query = format!("{JOIN} WHERE c.name || ({next}) LIKE '%.%'");
     let setup = "SET phantom.executor = rows";
     let took = rows_and_round_trips(nodes_apart(MILLI), MILLI, setup, vec![query]);
     // For the snapshot, and to catch up.

@@ -37,8 +37,10 @@ const SHORT_WORK: f64 = 2000.0;
 const RECURSION_WORK: f64 = 2_000_000.0;
 /// Each exchange repeats the work before it.
 const MAX_EXCHANGES: usize = 100;
-/// Work from which it pays that replicas catch up: that of a first exchange that is full.
-const CATCH_UP_WORK: f64 = 1250.0;
+/// Work from which it pays that replicas catch up. Beside writers that takes about as long as a commit.
+const CATCH_UP_WORK: f64 = 3000.0;
+/// The detour of an execution is usually up to so many times its work. A longer one shows that more is at stake than was expected.
+const USUAL_DETOUR: f64 = 3.0;
 /// What exchanges may cost in any case. DataFusion's estimate is for columns in a cache, which those of other nodes often are not.
 const LEAST_DETOUR: f64 = 100_000.0;
 /// How often a plan's statistics are looked at.
@@ -478,7 +480,7 @@ impl Kept {
         let mut draws = Draws::default();
         let mut catch_up_from = CATCH_UP_WORK;
         while reads.exchanges <= MAX_EXCHANGES {
-            let at_stake = expected.max(reads.detour);
+            let at_stake = expected.max(reads.detour / USUAL_DETOUR);
             if at_stake >= catch_up_from {
                 catch_up_from = 2.0 * at_stake;
                 self.catch_up(given, reads, at_stake).await;
