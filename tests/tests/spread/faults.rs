@@ -1,6 +1,6 @@
 //! Shards split and move, and nodes fail, while a query runs; sessions cancel, and stop reading.
 
-use super::{Fate, World, until};
+use super::{DEADLINE, Fate, World, until, within};
 use crate::gateways::Client;
 use std::sync::Arc;
 
@@ -100,14 +100,18 @@ async fn an_open_cursor_holds_its_history_at_all_nodes_and_no_work() {
     let mut world = world().await;
     let cursor = format!("BEGIN; DECLARE c NO SCROLL CURSOR FOR {ALL_ROWS}; FETCH 1 FROM c");
     world.client.ok(&cursor).await;
+    let are_idle = || world.nodes.iter().all(|node| node.slice_count() == 0);
+    until("the first slices end", are_idle).await;
     let holds = |node: &Arc<sql::instance::Instance>| {
         // Asked each time: at first, work in the background may have an older one.
         let snapshot = world.nodes[0].coordinator.snapshots().oldest_chosen();
         assert!(snapshot.is_some());
         node.coordinator.snapshots().oldest(types::Timestamp::ZERO) == snapshot
-            && node.slice_count() == 0
     };
-    until("all hold the snapshot", || world.nodes.iter().all(holds)).await;
+    // An older snapshot that another node has told of once is held for a whole DEADLINE.
+    let all_hold = || world.nodes.iter().all(holds);
+    within(4 * DEADLINE, "all hold the snapshot", all_hold).await;
+    until("no slice runs", are_idle).await;
     let early_calls = world.calls();
     let mut other = Client::new(&world.nodes[1], "phantom")
         .await

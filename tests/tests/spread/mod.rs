@@ -179,9 +179,13 @@ impl World {
 }
 
 async fn until(what: &str, holds: impl Fn() -> bool) {
+    within(DEADLINE, what, holds).await;
+}
+
+async fn within(deadline: Duration, what: &str, holds: impl Fn() -> bool) {
     let began = Instant::now();
     while !holds() {
-        assert!(began.elapsed() < DEADLINE, "never: {what}");
+        assert!(began.elapsed() < deadline, "never: {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
