@@ -4,7 +4,7 @@ use types::packed::lsn::Lsn;
 use types::{Error, Result, SqlState};
 
 /// From the Unix epoch to PostgreSQL's, the year 2000.
-const EPOCH_MICROS: i64 = 946_684_800_000_000;
+pub(crate) const EPOCH_MICROS: i64 = 946_684_800_000_000;
 
 /// Messages for the client, one behind the other.
 #[derive(Debug, Default)]
@@ -72,6 +72,15 @@ pub struct Feedback {
 }
 
 impl Feedback {
+    /// A standby status update, whose written and applied positions are the flushed one.
+    pub fn encode(self, now_micros: i64) -> Vec<u8> {
+        let mut out = vec![b'r'];
+        out.extend(self.flushed.0.to_be_bytes().repeat(3));
+        put_time(&mut out, now_micros);
+        out.push(u8::from(self.wants_reply));
+        out
+    }
+
     /// 08P01 for what is neither a standby status update nor hot standby feedback.
     pub fn decode(message: &[u8]) -> Result<Feedback> {
         match message

@@ -4,8 +4,10 @@
 //! - [`Command`]: the grammar of `START_REPLICATION` and its kin.
 //! - [`position`]: commit timestamps as log sequence numbers.
 //! - [`Encoder`]: transactions as messages of an output [`Plugin`]; [`Feedback`]: what the client answers.
+//! - [`Received`]: those messages as a subscription reads them.
 
 mod command;
+mod decoder;
 mod encoder;
 mod frames;
 mod pgoutput;
@@ -14,6 +16,7 @@ pub mod position;
 mod test_decoding;
 
 pub use command::{Command, CreateSlot, SnapshotUse, StartReplication};
+pub use decoder::{Change, Field, PublishedTable, Received};
 pub use encoder::{Column, Encoder, Relation, UserType};
 pub use frames::{Feedback, Messages};
 pub use plugin::{Format, Plugin};

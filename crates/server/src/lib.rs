@@ -36,6 +36,7 @@ pub mod otlp;
 mod panics;
 pub mod phase;
 pub mod proxy;
+mod publisher_client;
 pub mod reference;
 pub mod rpc;
 pub mod scaling;

@@ -450,6 +450,7 @@ async fn open(
                 let _ = instance.cluster_actions.set(Actions::new(&node.store));
                 instance.send_http_with(Arc::new(crate::step_client::StepClient::default()));
                 instance.run_streams_with(Arc::new(crate::stream_client::StreamClient));
+                instance.subscribe_with(Arc::new(crate::publisher_client::PublisherClient));
                 instance.keep_backups_with(Arc::new(crate::backup_locations::ObjectStores));
                 node.attach(&instance);
                 return Ok((node, instance, weak_engine));

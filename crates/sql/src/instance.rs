@@ -147,6 +147,8 @@ pub struct Instance {
     pub(crate) sagas: Sagas,
     /// The way to other clusters; set once.
     pub(crate) dialer: OnceLock<Arc<dyn replication::protocol::Dialer>>,
+    /// See [`Instance::subscribe_with`].
+    pub(crate) connector: OnceLock<Arc<dyn crate::subscriptions::Connector>>,
     /// The way to backups; set once.
     pub(crate) locations: OnceLock<Arc<dyn crate::backup::Locations>>,
     /// Where spans go; set once. Without it nothing is traced.
@@ -233,6 +235,7 @@ impl Instance {
             jobs: Jobs::default(),
             sagas: Sagas::default(),
             dialer: OnceLock::new(),
+            connector: OnceLock::new(),
             locations: OnceLock::new(),
             collector: OnceLock::new(),
             temporary_schemas: Mutex::default(),

@@ -158,9 +158,14 @@ impl Parser<'_> {
     }
 
     fn backup_options(&mut self) -> Result<Vec<(String, Option<String>)>> {
-        if !self.eat(K::With) {
-            return Ok(Vec::new());
+        match self.eat(K::With) {
+            true => self.plain_options(),
+            false => Ok(Vec::new()),
         }
+    }
+
+    /// `(name [[=] value], …)`, where a value is a word, a number or a string.
+    pub(crate) fn plain_options(&mut self) -> Result<Vec<(String, Option<String>)>> {
         self.in_parens(|parser| {
             let name = folded(&parser.label()?);
             if parser.at(Symbol::Comma) || parser.at(Symbol::RightParen) {

@@ -38,6 +38,7 @@ mod query;
 mod session;
 pub mod sql_json;
 mod statement;
+pub mod subscription;
 pub mod text;
 pub mod walk;
 pub mod xml;

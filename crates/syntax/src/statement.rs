@@ -50,6 +50,7 @@ pub enum Statement {
     },
     Copy(Box<CopyStatement>),
     Backup(Box<crate::backup::BackupStatement>),
+    Subscription(Box<crate::subscription::SubscriptionStatement>),
     Call(Box<ast::Function>),
     /// With its body in PL/pgSQL.
     Do(String),
@@ -360,6 +361,9 @@ impl Parser<'_> {
         }
         if let Some(statement) = self.backup_statement()? {
             return Ok(Statement::Backup(Box::new(statement)));
+        }
+        if let Some(statement) = self.subscription_statement()? {
+            return Ok(Statement::Subscription(Box::new(statement)));
         }
         let TokenKind::Keyword(keyword) = self.peek().kind else {
             return Err(self.unexpected());

@@ -351,6 +351,10 @@ impl Wire {
 
     pub(super) async fn receive(&mut self) -> io::Result<Message> {
         loop {
+            // The library does not know CopyBothResponse, which has the fields of CopyOutResponse.
+            if let Some(tag @ b'W') = self.input.first_mut() {
+                *tag = b'H';
+            }
             if let Some(message) = Message::parse(&mut self.input)? {
                 return Ok(message);
             }

@@ -5,6 +5,7 @@ use postgres_protocol::message::backend::ErrorFields;
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 use std::io;
+use types::{Error, SqlState};
 
 /// Most characters of the statement's line shown around an error's position.
 const SHOWN_LINE: usize = 100;
@@ -70,6 +71,16 @@ impl Report {
     /// Without severity, details and hints.
     pub fn message(&self) -> &str {
         self.field(b'M')
+    }
+
+    /// To be passed on to a client of this node.
+    pub fn to_error(&self) -> Error {
+        let state = self.field(b'C').as_bytes().try_into();
+        let state = state.map_or(SqlState::PROTOCOL_VIOLATION, SqlState);
+        let mut error = Error::new(state, self.message());
+        error.fields.detail = self.0.get(&b'D').cloned();
+        error.fields.hint = self.0.get(&b'H').cloned();
+        error
     }
 
     fn field(&self, letter: u8) -> &str {

@@ -114,6 +114,7 @@ async fn open_at(settings: &Settings, host: &Host) -> Result<Connection, Failure
         ("client_encoding", Some("UTF8")),
         ("application_name", settings.application_name.as_deref()),
         ("options", settings.options.as_deref()),
+        ("replication", settings.replicates.then_some("database")),
     ];
     let parameters = Vec::from_iter(parameters.iter().filter_map(|it| Some((it.0, it.1?))));
     wire.send(|out| frontend::startup_message(parameters, out))

@@ -63,6 +63,8 @@ pub struct Settings {
     /// A certificate and its key.
     pub(super) identity: Option<(PathBuf, PathBuf)>,
     pub(super) channel_binding: Binding,
+    /// The connection is for logical replication.
+    pub(super) replicates: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,6 +113,14 @@ impl Settings {
     /// The same without a look at the environment.
     pub fn parse_alone(text: &str) -> Result<Settings, String> {
         Settings::within(text, &|_| None)
+    }
+
+    /// For logical replication, and with PostgreSQL's port as the default.
+    pub fn of_subscription(text: &str) -> Result<Settings, String> {
+        Ok(Settings {
+            replicates: true,
+            ..Settings::within(text, &|name| (name == "PGPORT").then(|| "5432".into()))?
+        })
     }
 
     /// For another database or role at the same hosts, by `keyword=value` pairs. The password stays with its role.
@@ -223,6 +233,7 @@ impl Settings {
             is_direct,
             roots,
             identity,
+            replicates: false,
             channel_binding: match take("channel_binding").as_deref() {
                 Some("disable") => Binding::Disable,
                 None | Some("prefer") => Binding::Prefer,

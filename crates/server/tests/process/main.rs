@@ -43,6 +43,7 @@ mod sessions;
 mod shell;
 mod spread;
 mod streams;
+mod subscriptions;
 mod traces;
 mod two_phase;
 mod upserts;

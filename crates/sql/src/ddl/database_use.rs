@@ -47,6 +47,20 @@ pub(super) async fn end_sessions(d: &mut DdlContext<'_>, database: &Database) ->
     await_ends(d, database, |pid| ended.iter().any(|it| it.pid == pid)).await
 }
 
+/// Their slots would keep the logs of their publishers for ever.
+pub(super) async fn refuse_with_subscriptions(
+    d: &mut DdlContext<'_>,
+    database: &Database,
+) -> Result<()> {
+    let all = crate::subscriptions::stored::all(&d.statement.view).await?;
+    if all.iter().all(|it| it.database != database.oid) {
+        return Ok(());
+    }
+    let name = &database.name;
+    let message = format!("database \"{name}\" is being used by logical replication subscription");
+    Err(Error::new(SqlState::OBJECT_IN_USE, message).hint("Use DROP SUBSCRIPTION there first."))
+}
+
 async fn await_ends(
     d: &mut DdlContext<'_>,
     database: &Database,

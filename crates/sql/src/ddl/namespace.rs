@@ -146,6 +146,7 @@ pub(super) async fn drop_database(
         ));
     }
     d.must_own(database.owner, "database", name)?;
+    super::database_use::refuse_with_subscriptions(d, &database).await?;
     // Before any lock, which one of those sessions may hold.
     match force {
         true => super::database_use::end_sessions(d, &database).await?,

@@ -225,7 +225,9 @@ pub(super) fn plan_one(
             sets.push((position, SetValue::Default));
             return Ok(());
         };
-        refuse_update(&table, position)?;
+        if !planner.surrounding.is_applied {
+            refuse_update(&table, position)?;
+        }
         let column = &table.columns[position];
         let tried = declared.clone();
         let own = match others.are_in(expr, &shown) {

@@ -16,6 +16,8 @@ pub enum Work {
     Sagas(usize),
     /// A backup or a restore, which has a row of its own ([`crate::backup`]).
     Backup,
+    /// That of this name in the job's database, until it is altered ([`crate::subscriptions`]).
+    Subscription(String),
     /// What a job is left with that cannot even be undone.
     Nothing,
 }
@@ -249,6 +251,7 @@ impl Work {
             | Work::Deletion(_)
             | Work::Sagas(_)
             | Work::Backup
+            | Work::Subscription(_)
             | Work::Nothing => {}
         }
     }
@@ -259,7 +262,11 @@ impl Work {
             Work::Index(build) => Some(&build.rows.read),
             Work::Copy(copy) => Some(copy.read()),
             Work::Constraint(check) => Some(&check.read),
-            Work::Deletion(_) | Work::Sagas(_) | Work::Backup | Work::Nothing => None,
+            Work::Deletion(_)
+            | Work::Sagas(_)
+            | Work::Backup
+            | Work::Subscription(_)
+            | Work::Nothing => None,
         }
     }
 }

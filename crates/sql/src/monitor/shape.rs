@@ -95,7 +95,7 @@ fn kind_of(statement: &Statement) -> (Kind, Classes) {
         | Statement::CreateMaterializedView { .. }
         | Statement::Refresh { .. } => (Kind::Definition, Classes::DDL),
         Statement::Call(_) | Statement::Do(_) => (Kind::Call, Classes::OTHER),
-        Statement::Backup(_) => (Kind::Other, Classes::DDL),
+        Statement::Backup(_) | Statement::Subscription(_) => (Kind::Other, Classes::DDL),
         Statement::Commit { .. }
         | Statement::PrepareTransaction(_)
         | Statement::FinishPrepared { commits: true, .. } => (Kind::Commit, Classes::OTHER),

@@ -121,6 +121,7 @@ pub fn virtual_tables() -> Arc<VirtualTables> {
         crate::backup::views::tables().for_each(|table| tables.add(table));
         crate::jobs::tables().for_each(|table| tables.add(table));
         tables.add(crate::admission::view::table());
+        tables.add(crate::subscriptions::views::table());
         tables.add(crate::monitor::views::table());
         crate::sagas::views::tables().for_each(|table| tables.add(table));
         crate::replicated::views::tables().for_each(|table| tables.add(table));

@@ -237,6 +237,7 @@ impl Binder<'_> {
             // Their rows are stored, and read at the statement's snapshot.
             calls.lock().shares_snapshot |= table.name.starts_with("pg_largeobject")
                 || crate::sagas::views::has(table.schema, table.name)
+                || crate::subscriptions::views::has(table.schema, table.name)
                 || crate::replicated::views::has(table.schema, table.name);
         }
         let source = provider_as_source(Arc::new(VirtualData::new(table.clone())));

@@ -50,6 +50,8 @@ pub struct Surrounding<'a> {
     pub is_definition: bool,
     /// Its tables have the column `xmin`: see [`crate::catalog::xmin`].
     pub shows_xmin: bool,
+    /// It applies a change for a subscription: rules do not count, and identity columns take any value.
+    pub is_applied: bool,
 }
 
 /// A WITH query that changes or locks rows, and was planned.

@@ -99,6 +99,7 @@ impl VirtualData {
             stored
                 .or(crate::pg_catalog::prepared_transactions::rows_of(&self.table, context).await);
         let stored = stored.or(crate::replicated::views::rows_of(&self.table, context).await);
+        let stored = stored.or(crate::subscriptions::views::rows_of(&self.table, context).await);
         let stored = stored.or(crate::monitor::views::rows_of(&self.table, context).await);
         let rows = match (View::of(&self.table), context.effects.cluster()) {
             _ if stored.is_some() => stored.unwrap_or(Ok(Vec::new())),

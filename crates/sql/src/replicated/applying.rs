@@ -6,14 +6,15 @@
 //! A window holds many rows, and would be part of many deadlocks if it waited for clients. So it only tries a lock, for a moment, and
 //! else gives way. The next time it locks that whole table first, while it holds nothing.
 
+use super::functions;
 use super::states::{CONFLICTS, STATES, States, body, put_state, state_of};
-use super::{functions, stored};
 use crate::access::{Actor, Authority};
 use crate::catalog::descriptor::{ObjectId, ReferentialAction};
 use crate::context::{ExprSettings, SessionContext, StatementContext};
 use crate::dml::PreparedSet;
 use crate::dml::prepared::{ColumnDefault, Prepared};
 use crate::dml::writer::{Writer, found};
+use crate::json_rows;
 use crate::query::KeptRows;
 use crate::table_codec::table_lock_key;
 use bytes::Bytes;
@@ -161,12 +162,12 @@ impl<'a> Applier<'a> {
         }
         let applied = applier.applied;
         let policy = context_of(ctx, 0).wait_policy();
-        let stored: Option<Progress> = stored::lock(txn, &window.progress_key, policy).await?;
+        let stored: Option<Progress> = json_rows::lock(txn, &window.progress_key, policy).await?;
         if stored.unwrap_or_default().position != window.apply.before {
             let message = "the stream was dropped, or another node has gone on with it";
             return Err(Error::new(SqlState::SERIALIZATION_FAILURE, message));
         }
-        stored::put(txn, window.progress_key, &window.apply.progress)?;
+        json_rows::put(txn, window.progress_key, &window.apply.progress)?;
         Ok(Ok(applied))
     }
 

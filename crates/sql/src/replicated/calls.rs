@@ -8,6 +8,7 @@ use crate::catalog::descriptor::{ObjectId, Table};
 use crate::catalog::replicated::ChosenRule;
 use crate::context::StatementContext;
 use crate::ddl::{DdlContext, replicated};
+use crate::json_rows;
 use crate::query::object_names;
 use crate::routines::built_in::Arguments;
 use futures::future::{Either, select};
@@ -118,7 +119,10 @@ impl NewStream {
     /// The second half. Returns the stream's name.
     pub async fn create(self, d: &mut DdlContext<'_>) -> Result<String> {
         let (stream, key) = (&self.stream, self.stream.key());
-        if stored::lock::<Stream>(d.txn, &key, d.wait).await?.is_some() {
+        if json_rows::lock::<Stream>(d.txn, &key, d.wait)
+            .await?
+            .is_some()
+        {
             let message = format!("stream \"{}\" already exists", stream.plan.name);
             return Err(Error::new(SqlState::DUPLICATE_OBJECT, message));
         }
@@ -134,7 +138,7 @@ impl NewStream {
                 warn_of_sequences(d.statement, &table);
             }
         }
-        stored::put(d.txn, key, stream)?;
+        json_rows::put(d.txn, key, stream)?;
         Ok(self.stream.plan.name)
     }
 }
@@ -147,7 +151,7 @@ pub(crate) async fn change_stream(
 ) -> Result<()> {
     let (name, database) = (arguments.text(0)?, ctx.settings.authority.database);
     let (key, policy) = (stored::stream_key(database, name), ctx.wait_policy());
-    let Some(mut stream) = stored::lock::<Stream>(txn, &key, policy).await? else {
+    let Some(mut stream) = json_rows::lock::<Stream>(txn, &key, policy).await? else {
         return forget_incoming(txn, ctx, arguments).await;
     };
     match arguments.function() {
@@ -158,7 +162,7 @@ pub(crate) async fn change_stream(
             stream.plan.generation += u64::from(arguments.flag(1)?);
         }
     }
-    stored::put(txn, key, &stream)
+    json_rows::put(txn, key, &stream)
 }
 
 /// Of a stream that another cluster runs, only the position is here. It can be dropped.
@@ -169,7 +173,7 @@ async fn forget_incoming(
 ) -> Result<()> {
     let name = arguments.text(0)?;
     let span = stored::progresses(ctx.settings.authority.database);
-    let mut all = stored::all::<Progress>(&ctx.view, span).await?;
+    let mut all = json_rows::all::<Progress>(&ctx.view, span).await?;
     all.retain(|(_, it, _)| it.name == name);
     if all.is_empty() {
         return Err(Error::new(
@@ -184,7 +188,7 @@ async fn forget_incoming(
         );
     }
     for (key, ..) in all {
-        stored::lock::<Progress>(txn, &key, ctx.wait_policy()).await?;
+        json_rows::lock::<Progress>(txn, &key, ctx.wait_policy()).await?;
         txn.delete(key)?;
     }
     Ok(())

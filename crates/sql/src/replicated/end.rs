@@ -8,6 +8,7 @@ use crate::catalog::Catalog;
 use crate::catalog::descriptor::ObjectId;
 use crate::dml::PreparedSet;
 use crate::instance::Instance;
+use crate::json_rows;
 use crate::session::Session;
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -93,7 +94,8 @@ impl End {
                 self.instance.see_definitions().await?;
                 let definitions = self.definitions(&tables)?;
                 let key = stored::progress_key(self.database, stream);
-                let progress = stored::newest(&**self.instance.coordinator.shards(), &key).await?;
+                let progress =
+                    json_rows::newest(&**self.instance.coordinator.shards(), &key).await?;
                 let opened = Opened {
                     shapes: definitions.shapes()?,
                     progress: progress.unwrap_or_default(),

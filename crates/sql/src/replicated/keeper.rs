@@ -7,6 +7,7 @@ use super::sweep;
 use crate::cancel::CancelToken;
 use crate::context::ReadView;
 use crate::instance::Instance;
+use crate::json_rows;
 use futures::future::{BoxFuture, join, select};
 use parking_lot::Mutex;
 use replication::protocol::{Dialer, OPEN_AGAIN};
@@ -63,7 +64,7 @@ impl Instance {
     }
 
     /// What is committed in a span now.
-    pub(super) async fn view_of(&self, span: &txn::kv::Span) -> Result<ReadView> {
+    pub(crate) async fn view_of(&self, span: &txn::kv::Span) -> Result<ReadView> {
         let scope = ReadScope::Spans(std::slice::from_ref(span));
         Ok(crate::streams::view(
             self,
@@ -83,7 +84,7 @@ async fn keep(instance: &Arc<Instance>, running: &mut BTreeMap<(u64, Way), Runni
 /// Starts and stops tasks as the rows say.
 async fn look(instance: &Arc<Instance>, running: &mut BTreeMap<(u64, Way), Running>) -> Result<()> {
     let span = stored::all_streams();
-    let all = stored::all::<Stream>(&instance.view_of(&span).await?, span).await?;
+    let all = json_rows::all::<Stream>(&instance.view_of(&span).await?, span).await?;
     running.retain(|_, it| all.iter().any(|(_, stream, _)| *stream == it.stream));
     for (_, stream, _) in all {
         instance.catch_up().await?;
@@ -128,7 +129,7 @@ impl Runner {
             self.stream.report_key(self.way),
         );
         loop {
-            if let Ok(report) = stored::newest::<Report>(&**shards, &key).await {
+            if let Ok(report) = json_rows::newest::<Report>(&**shards, &key).await {
                 *self.report.lock() = report.unwrap_or_default();
                 break;
             }
@@ -163,7 +164,8 @@ impl Runner {
         let mut near = End::new(instance, stream.database);
         let is_wanted = || -> BoxFuture<'_, Result<bool>> {
             Box::pin(async move {
-                let now = stored::newest(&**instance.coordinator.shards(), &stream.key()).await?;
+                let now =
+                    json_rows::newest(&**instance.coordinator.shards(), &stream.key()).await?;
                 Ok(now.is_some_and(|now: Stream| now == *stream))
             })
         };
@@ -255,11 +257,11 @@ impl Runner {
         let coordinator = &self.instance.coordinator;
         let mut txn = coordinator.begin(Isolation::ReadCommitted, false);
         let key = self.stream.report_key(self.way);
-        stored::lock::<Report>(&mut txn, &key, WaitPolicy::NoWait).await?;
+        json_rows::lock::<Report>(&mut txn, &key, WaitPolicy::NoWait).await?;
         let now: Option<Stream> =
-            stored::newest(&**coordinator.shards(), &self.stream.key()).await?;
+            json_rows::newest(&**coordinator.shards(), &self.stream.key()).await?;
         if now.is_some_and(|now| now.plan.id == self.stream.plan.id) {
-            stored::put(&mut txn, key, report)?;
+            json_rows::put(&mut txn, key, report)?;
             txn.commit().await?;
         }
         Ok(())

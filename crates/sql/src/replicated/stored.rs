@@ -8,17 +8,13 @@
 
 use crate::catalog::descriptor::ObjectId;
 use crate::catalog::store::span_of;
-use crate::context::ReadView;
-use crate::dml::writer::found;
-use futures::TryStreamExt;
 use replication::stream::Plan;
 #[cfg(doc)]
 use replication::{protocol::Progress, stream::Report};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use txn::Transaction;
-use txn::kv::{Key, LockMode, Shards, Span, WaitPolicy};
-use types::{Error, Result, Timestamp, key};
+use txn::kv::{Key, LockMode, Span, WaitPolicy};
+use types::{Result, key};
 
 /// Just below that of sagas.
 const DATA_ID: u32 = key::FIRST_SEPARATE_TABLE_ID - 9;
@@ -82,45 +78,6 @@ pub(super) fn progresses(database: ObjectId) -> Span {
     span_of(&joined(PROGRESS, &[&database.to_be_bytes()]))
 }
 
-/// The rows of a span, with their keys and commit timestamps.
-pub(super) async fn all<T: DeserializeOwned>(
-    view: &ReadView,
-    span: Span,
-) -> Result<Vec<(Key, T, Timestamp)>> {
-    let (mut rows, mut pages) = (Vec::new(), view.clone().pages([span]));
-    while let Some(page) = pages.try_next().await? {
-        for (key, row, at) in page.rows {
-            rows.push((key, decode(&row)?, at));
-        }
-    }
-    Ok(rows)
-}
-
-/// The newest committed value of a row, without a lock or a snapshot.
-pub(super) async fn newest<T: DeserializeOwned>(
-    shards: &dyn Shards,
-    key: &[u8],
-) -> Result<Option<T>> {
-    let found = shards.get(key, Timestamp::MAX).await?;
-    found.map(|(row, _)| decode(&row)).transpose()
-}
-
-pub(super) async fn lock<T: DeserializeOwned>(
-    txn: &mut Transaction,
-    key: &[u8],
-    policy: WaitPolicy,
-) -> Result<Option<T>> {
-    let row = found(txn.lock_and_get(key, LockMode::Update, policy).await?);
-    row.map(|row| decode(&row)).transpose()
-}
-
-pub(super) fn put(txn: &mut Transaction, key: Key, row: &impl Serialize) -> Result<()> {
-    txn.put(
-        key,
-        serde_json::to_vec(row).expect("rows of streams are plain data"),
-    )
-}
-
 /// Deletes a stream, whose row is locked, and what this cluster knows of it.
 pub(super) async fn delete(
     txn: &mut Transaction,
@@ -136,13 +93,6 @@ pub(super) async fn delete(
     Ok(())
 }
 
-pub(super) fn decode<T: DeserializeOwned>(row: &[u8]) -> Result<T> {
-    serde_json::from_slice(row)
-        .map_err(|error| Error::corrupt(format!("a row of streams cannot be read: {error}")))
-}
-
 fn joined(index: u16, parts: &[&[u8]]) -> Key {
-    let mut key = key::index_prefix(DATA_ID, index).to_vec();
-    parts.iter().for_each(|part| key.extend_from_slice(part));
-    key.into()
+    crate::json_rows::key(DATA_ID, index, parts)
 }

@@ -7,6 +7,7 @@ use super::stored::{self, Stream, Way};
 use crate::access::Privileges;
 use crate::context::StatementContext;
 use crate::functions::to_jsonb;
+use crate::json_rows;
 use crate::pg_catalog::VirtualTable;
 use crate::pg_catalog::value::{array, int4, optional_text, text};
 use futures::TryStreamExt;
@@ -88,17 +89,17 @@ pub(crate) async fn rows_of(
 /// One for each direction.
 async fn stream_rows(ctx: &StatementContext) -> Result<Vec<Row>> {
     let database = ctx.settings.authority.database;
-    let streams = stored::all::<Stream>(&ctx.view, stored::streams(database)).await?;
+    let streams = json_rows::all::<Stream>(&ctx.view, stored::streams(database)).await?;
     let mut rows = Vec::new();
     for (_, stream, _) in &streams {
         for way in &stream.ways {
             let report = ctx.view.get(&stream.report_key(*way)).await?;
-            let report = report.map(|it| stored::decode(&it)).transpose()?;
+            let report = report.map(|it| json_rows::decode(&it)).transpose()?;
             rows.push(stream_row(ctx, stream, *way, report.unwrap_or_default()));
         }
     }
     for (key, progress, at) in
-        stored::all::<Progress>(&ctx.view, stored::progresses(database)).await?
+        json_rows::all::<Progress>(&ctx.view, stored::progresses(database)).await?
     {
         if streams
             .iter()
@@ -158,7 +159,7 @@ fn stream_row(ctx: &StatementContext, stream: &Stream, way: Way, report: Report)
 /// They hold rows, so a role sees those of the tables that it may read whole.
 async fn conflict_rows(ctx: &StatementContext) -> Result<Vec<Row>> {
     let database = ctx.settings.authority.database;
-    let sources = stored::all::<Progress>(&ctx.view, stored::progresses(database)).await?;
+    let sources = json_rows::all::<Progress>(&ctx.view, stored::progresses(database)).await?;
     let tables = {
         let rights = ctx.rights();
         let tables = ctx.catalog.tables(database);

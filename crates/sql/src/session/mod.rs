@@ -18,6 +18,7 @@ pub mod activity;
 mod admission;
 pub(crate) mod analyser;
 mod analyze;
+pub(crate) mod applying;
 mod backup;
 mod channels;
 mod clusters;
@@ -58,6 +59,7 @@ pub(crate) mod settings_table;
 pub(crate) mod settings_units;
 pub mod shared;
 pub mod simple;
+mod subscriptions;
 pub(crate) mod temporary;
 mod traces;
 pub mod transaction;
@@ -127,6 +129,8 @@ pub struct Session {
     routines: routines::Routines,
     /// The client has asked for `replication=database`.
     pub(crate) replicates: bool,
+    /// It is that of a subscription.
+    applies: bool,
     /// If the client is a stream of another cluster.
     stream_end: Option<Box<crate::replicated::End>>,
 }
@@ -197,6 +201,7 @@ impl Session {
             routines: Default::default(),
             seen: types::Timestamp::ZERO,
             replicates: false,
+            applies: false,
             stream_end: None,
         };
         session.refresh_settings();

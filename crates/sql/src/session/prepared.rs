@@ -224,6 +224,7 @@ impl Session {
                 calls: Some(&calls),
                 context: Some(&context),
                 values: variables.is_none().then_some(values),
+                is_applied: self.applies && !self.in_routine(),
                 ..Surrounding::default()
             },
         };

@@ -199,6 +199,10 @@ impl Session {
             Statement::Fetch(fetch) => return Box::pin(self.run_fetch(fetch)).await,
             Statement::CloseCursor(name) => self.run_close(name.as_deref())?,
             Statement::Backup(backup) => return Box::pin(self.run_backup(backup)).await,
+            Statement::Subscription(statement) => {
+                Box::pin(self.run_subscription(statement)).await?;
+                statement.command()
+            }
             Statement::Copy(copy) => return Box::pin(self.run_copy(copy)).await,
             Statement::Explain { options, statement } => {
                 let declared = prepared.declared_types();

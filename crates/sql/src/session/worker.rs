@@ -29,6 +29,14 @@ pub(crate) async fn work(weak: &Weak<Instance>, mut job: Job, canceled: &CancelT
     if job.work == Work::Backup {
         return Box::pin(crate::backup::worker::work(weak, job, canceled)).await;
     }
+    if let (Work::Subscription(name), Some(instance)) = (&job.work, weak.upgrade()) {
+        return Box::pin(crate::subscriptions::worker::work(
+            &instance,
+            job.clone(),
+            name,
+        ))
+        .await;
+    }
     let mut failure: Option<Error> = None;
     let mut rest = FIRST_REST;
     loop {
@@ -161,7 +169,11 @@ impl Session {
             Work::Index(build) => Some(self.owner_of(build.table).await?),
             Work::Constraint(check) => Some(self.owner_of(check.table).await?),
             Work::Copy(copy) => Some(self.owner_of(copy.table).await?),
-            Work::Deletion(_) | Work::Sagas(_) | Work::Backup | Work::Nothing => None,
+            Work::Deletion(_)
+            | Work::Sagas(_)
+            | Work::Backup
+            | Work::Subscription(_)
+            | Work::Nothing => None,
         };
         let _acting = owner.map(|owner| self.act_as(Actor::Role(owner)));
         if self

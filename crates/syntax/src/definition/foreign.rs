@@ -26,7 +26,7 @@ const KINDS: &[(&str, Verbs)] = &[
     ("operator family", CREATE | ALTER | DROP | COMMENT),
     ("procedural language", DROP | COMMENT),
     ("server", CREATE | ALTER | DROP | COMMENT),
-    ("subscription", CREATE | ALTER | DROP | COMMENT),
+    ("subscription", COMMENT),
     ("system", ALTER),
     ("tablespace", CREATE | ALTER | DROP | COMMENT),
     ("text search parser", CREATE | ALTER | DROP | COMMENT),

@@ -249,7 +249,7 @@ pub(crate) async fn step(d: &mut DdlContext<'_>, work: &mut Work) -> Result<bool
         Work::Copy(copy) => copy::step(d, copy.clone()).await?,
         Work::Constraint(check) => return check::step(d, check).await,
         Work::Deletion(entries) => return index::delete_entries(d, entries).await,
-        Work::Sagas(_) | Work::Backup | Work::Nothing => None,
+        Work::Sagas(_) | Work::Backup | Work::Subscription(_) | Work::Nothing => None,
     };
     let is_over = left.is_none();
     if let Some(left) = left {
@@ -265,7 +265,12 @@ pub(crate) async fn abandon(d: &mut DdlContext<'_>, work: &Work) -> Result<()> {
         Work::Index(build) => build.table,
         Work::Constraint(check) if check.added => check.table,
         Work::Copy(copy) => return abandon_copy(d, copy).await,
-        Work::Constraint(_) | Work::Deletion(_) | Work::Sagas(_) | Work::Backup | Work::Nothing => {
+        Work::Constraint(_)
+        | Work::Deletion(_)
+        | Work::Sagas(_)
+        | Work::Backup
+        | Work::Subscription(_)
+        | Work::Nothing => {
             return Ok(());
         }
     };
@@ -300,7 +305,12 @@ pub(crate) async fn abandon(d: &mut DdlContext<'_>, work: &Work) -> Result<()> {
             checks.retain(|known| known.oid != check.constraint);
             keys.retain(|known| known.oid != check.constraint);
         }
-        Work::Copy(_) | Work::Deletion(_) | Work::Sagas(_) | Work::Backup | Work::Nothing => {}
+        Work::Copy(_)
+        | Work::Deletion(_)
+        | Work::Sagas(_)
+        | Work::Backup
+        | Work::Subscription(_)
+        | Work::Nothing => {}
     }
     d.put_table(changed).map(drop)
 }

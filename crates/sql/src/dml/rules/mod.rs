@@ -39,6 +39,9 @@ pub(super) fn plan(
     statement: &ast::Statement,
     declared: &mut Vec<Option<SqlType>>,
 ) -> Result<Option<DmlPlan>> {
+    if planner.surrounding.is_applied {
+        return Ok(None);
+    }
     let (table, alias, event) = match named_target(planner, statement) {
         Some((Relation::Table(table), alias, event)) if !table.rules.is_empty() => {
             (table, alias, event)

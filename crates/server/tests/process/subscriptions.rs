@@ -1,0 +1,194 @@
+//! A node that subscribes to the publications of another.
+
+use crate::cluster::{number, until};
+use crate::node::{Node, free_address, start_on, state};
+use tempfile::TempDir;
+use tokio_postgres::Client;
+
+const STREAMING: &str = "SELECT count(*) FROM phantom.subscriptions WHERE state = 'streaming'";
+
+/// A node that keeps its address, with a client.
+struct Server {
+    node: Option<Node>,
+    client: Client,
+    address: String,
+    folder: TempDir,
+}
+
+impl Server {
+    async fn with(definitions: &str) -> Server {
+        let (folder, address) = (tempfile::tempdir().expect("a folder"), free_address());
+        let server = Server::start(folder, address).await;
+        server.run(definitions).await;
+        server
+    }
+
+    async fn start(folder: TempDir, address: String) -> Server {
+        let node = Node::run(start_on(folder.path(), &address), folder.path()).expect("a node");
+        Server {
+            client: node.connect().await,
+            node: Some(node),
+            address,
+            folder,
+        }
+    }
+
+    async fn killed_and_restarted(mut self) -> Server {
+        drop(self.node.take());
+        Server::start(self.folder, self.address).await
+    }
+
+    async fn run(&self, sql: &str) {
+        self.client.batch_execute(sql).await.expect(sql);
+    }
+
+    async fn refuses(&self, sql: &str, wanted: &str) {
+        let error = self.client.batch_execute(sql).await.expect_err(sql);
+        assert_eq!(state(&error), wanted, "{sql}");
+    }
+
+    async fn text(&self, query: &str) -> String {
+        self.client.query_one(query, &[]).await.expect(query).get(0)
+    }
+
+    async fn rows(&self, of: &str) -> String {
+        self.text(&format!(
+            "SELECT ARRAY(SELECT r::text FROM {of} r ORDER BY 1)::text"
+        ))
+        .await
+    }
+
+    /// The statement that subscribes to this one.
+    fn subscription(&self) -> String {
+        let url = format!("postgres://phantom:secret@{}/phantom", self.address);
+        format!("CREATE SUBSCRIPTION s CONNECTION '{url}' PUBLICATION p")
+    }
+
+    async fn catches_up_with(&self, publisher: &Server) {
+        let now = publisher.text("SELECT pg_current_wal_lsn()::text").await;
+        until(
+            &self.client,
+            &format!("{STREAMING} AND position >= '{now}'"),
+            1,
+        )
+        .await;
+    }
+
+    /// Waits for an error, and gives the position that it names last.
+    async fn fails_with(&self, part: &str) -> String {
+        let failed = format!("FROM phantom.subscriptions WHERE last_error LIKE '%{part}%'");
+        until(&self.client, &format!("SELECT count(*) {failed}"), 1).await;
+        self.text(&format!(
+            r"SELECT substring(last_error FROM '(\w+/\w+)\W*$') {failed}"
+        ))
+        .await
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_change_arrives_once_beside_copies_and_kills() {
+    const TABLES: &str = "
+        CREATE TABLE accounts (id int PRIMARY KEY, number int GENERATED ALWAYS AS IDENTITY, n int, twice int GENERATED ALWAYS AS (2 * n) STORED);
+        CREATE TABLE log (account int REFERENCES accounts, note json, amount numeric);
+        CREATE TABLE parts (id int PRIMARY KEY) PARTITION BY RANGE (id);
+        CREATE TABLE low PARTITION OF parts FOR VALUES FROM (0) TO (10);
+        CREATE TABLE high PARTITION OF parts DEFAULT;
+        CREATE RULE logged AS ON UPDATE TO accounts DO ALSO INSERT INTO log VALUES (new.id, '{}')";
+    const WRITE: &str = "UPDATE accounts SET n = n + 1";
+    let (mut old, mut new) = tokio::join!(Server::with(TABLES), Server::with(TABLES));
+    old.run("CREATE PUBLICATION p FOR TABLE accounts, log, parts WHERE (id > 1) WITH (publish_via_partition_root)").await;
+    old.run("INSERT INTO accounts (id, n) SELECT g, 0 FROM generate_series(1, 7) g; INSERT INTO parts VALUES (1), (2), (11)").await;
+    // This is in the slot and in the copy.
+    new.run(&format!("{} WITH (enabled = false)", old.subscription()))
+        .await;
+    old.run(WRITE).await;
+    new.run("ALTER SUBSCRIPTION s ENABLE").await;
+    new.catches_up_with(&old).await;
+
+    old.run(WRITE).await;
+    new = new.killed_and_restarted().await;
+    old.run("INSERT INTO log VALUES (NULL, NULL, 1.0), (NULL, NULL, 1.00), (NULL, NULL, 1.00)")
+        .await;
+    old.run(
+        "DELETE FROM log WHERE ctid = (SELECT ctid FROM log WHERE amount::text = '1.00' LIMIT 1)",
+    )
+    .await;
+    old.run("UPDATE log SET note = '[]' WHERE account = 3; UPDATE parts SET id = 12 WHERE id = 2")
+        .await;
+    old = old.killed_and_restarted().await;
+    old.run(WRITE).await;
+    new.catches_up_with(&old).await;
+    for table in ["accounts", "log"] {
+        assert_eq!(new.rows(table).await, old.rows(table).await);
+    }
+    assert_eq!(new.rows("parts").await, "{(11),(12)}");
+
+    old.run("TRUNCATE accounts, log").await;
+    until(&new.client, "SELECT count(*) FROM log", 0).await;
+    let next = "SELECT nextval('accounts_number_seq')";
+    let last = number(&old.client, next).await;
+    for later in 1..=2 {
+        new.run("ALTER SUBSCRIPTION s REFRESH SEQUENCES").await;
+        assert_eq!(number(&new.client, next).await, last + later);
+    }
+    new.run("DROP SUBSCRIPTION s").await;
+    assert_eq!(old.rows("pg_replication_slots").await, "{}");
+    until(
+        &new.client,
+        "SELECT count(*) FROM phantom.jobs WHERE command = 'SUBSCRIPTION s' AND ended IS NULL",
+        0,
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_error_stops_at_its_transaction_and_no_change_is_lost_silently() {
+    let (old, new) = tokio::join!(
+        Server::with("CREATE TABLE t (id int PRIMARY KEY); CREATE PUBLICATION p FOR TABLE t"),
+        Server::with("CREATE ROLE ann")
+    );
+    new.refuses(&old.subscription(), "42P01").await;
+    new.run("CREATE TABLE t (id int PRIMARY KEY CHECK (id <> 2), writer text DEFAULT current_user); ALTER TABLE t OWNER TO ann").await;
+    new.refuses(&format!("SELECT 1; {}", old.subscription()), "25001")
+        .await;
+    new.run(&format!(
+        "{} WITH (copy_data = false, enabled = false, disable_on_error)",
+        old.subscription()
+    ))
+    .await;
+    for id in 1..=3 {
+        old.run(&format!("INSERT INTO t VALUES ({id})")).await;
+    }
+    new.run("ALTER SUBSCRIPTION s ENABLE").await;
+    let failed = new.fails_with("23514").await;
+    assert_eq!(new.rows("t").await, r#"{"(1,ann)"}"#);
+    assert_eq!(
+        new.text("SELECT state FROM phantom.subscriptions").await,
+        "disabled"
+    );
+    let skip =
+        |at| format!("ALTER SUBSCRIPTION s SKIP (lsn = '{at}'); ALTER SUBSCRIPTION s ENABLE");
+    new.run(&skip(failed)).await;
+    until(&new.client, "SELECT sum(id) FROM t", 1 + 3).await;
+
+    new.run("ALTER SUBSCRIPTION s DISABLE").await;
+    until(
+        &old.client,
+        "SELECT count(*) FROM pg_replication_slots WHERE active",
+        0,
+    )
+    .await;
+    old.run("INSERT INTO t VALUES (10)").await;
+    old.run("SELECT pg_replication_slot_advance('s', pg_current_wal_lsn())")
+        .await;
+    old.run("INSERT INTO t VALUES (100)").await;
+    new.run("ALTER SUBSCRIPTION s ENABLE").await;
+    new.run(&skip(new.fails_with("are not sent").await)).await;
+    until(&new.client, "SELECT sum(id) FROM t", 1 + 3 + 100).await;
+
+    assert!(new.rows("pg_subscription").await.contains("secret"));
+    assert!(!new.rows("phantom.subscriptions").await.contains("secret"));
+    new.run("SET ROLE ann").await;
+    assert!(!new.rows("pg_subscription").await.contains("secret"));
+    new.refuses("ALTER SUBSCRIPTION s DISABLE", "42501").await;
+}

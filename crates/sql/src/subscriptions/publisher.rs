@@ -1,0 +1,262 @@
+//! What a subscription asks of its publisher: PostgreSQL from version 12 on, or PhantomDB.
+
+use super::stored::Subscription;
+use super::target::{qualified, quoted};
+use crate::functions::text_format::quote_literal;
+use crate::instance::Instance;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::Arc;
+use types::packed::lsn::Lsn;
+use types::{Error, Result, SqlState};
+
+/// Values must read the same here, a long copy must not be ended, and a policy must not hide rows without an error.
+const SETTINGS: &str = "SET search_path = ''; SET datestyle = ISO; SET intervalstyle = postgres; SET extra_float_digits = 3;
+    SET lc_monetary = 'C'; SET row_security = off; SET default_transaction_read_only = off;
+    SELECT set_config(name, '0', false) FROM pg_settings
+    WHERE name IN ('statement_timeout', 'lock_timeout', 'transaction_timeout', 'idle_in_transaction_session_timeout')";
+
+/// Opens connections for logical replication, by libpq's connection strings.
+pub trait Connector: Send + Sync {
+    /// User, hosts and database, without a password; 42601 if the string is malformed.
+    fn describe(&self, connection: &str) -> Result<String>;
+
+    /// `name` is the `application_name`, unless the string has one. Fails with 08006.
+    fn connect<'a>(
+        &'a self,
+        connection: &'a str,
+        name: &'a str,
+    ) -> BoxFuture<'a, Result<Box<dyn PublisherConnection>>>;
+}
+
+/// Errors are the publisher's, or 08006.
+pub trait PublisherConnection: Send {
+    /// The rows of a simple query, as text.
+    fn query<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<Vec<Vec<Option<String>>>>>;
+
+    /// Begins COPY TO STDOUT or START_REPLICATION.
+    fn start<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<()>>;
+
+    /// Its next CopyData message; `None`: it has ended without an error. Nothing is lost if the future is dropped.
+    fn receive(&mut self) -> BoxFuture<'_, Result<Option<Bytes>>>;
+
+    /// Sends a CopyData message.
+    fn send<'a>(&'a mut self, data: &'a [u8]) -> BoxFuture<'a, Result<()>>;
+}
+
+/// See the module.
+pub(crate) struct Publisher(pub(super) Box<dyn PublisherConnection>);
+
+/// A published table. Before version 15 there are no column lists and row filters.
+#[derive(Deserialize)]
+pub(crate) struct Source {
+    #[serde(rename = "schemaname")]
+    pub schema: String,
+    #[serde(rename = "tablename")]
+    pub name: String,
+    #[serde(rename = "attnames")]
+    columns: Option<Vec<String>>,
+    #[serde(rename = "rowfilter")]
+    filter: Option<String>,
+    id: i64,
+    is_partitioned: bool,
+    ancestors: Vec<i64>,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Sequence {
+    pub schema: String,
+    pub name: String,
+    pub ascends: bool,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Counter {
+    pub last_value: i64,
+    pub is_called: bool,
+}
+
+impl Instance {
+    /// From now on subscriptions reach their publishers by `connector`. Only the first call counts.
+    pub fn subscribe_with(&self, connector: Arc<dyn Connector>) {
+        self.connector.get_or_init(|| connector);
+    }
+
+    pub(crate) fn connector(&self) -> Result<&dyn Connector> {
+        let none = || Error::unsupported("a subscription on a node without a network");
+        self.connector.get().map(|it| &**it).ok_or_else(none)
+    }
+}
+
+impl Publisher {
+    pub async fn connect(instance: &Instance, subscription: &Subscription) -> Result<Publisher> {
+        let connector = instance.connector()?;
+        let connecting = connector.connect(&subscription.connection, &subscription.name);
+        let mut connection = connecting.await?;
+        connection.query(SETTINGS).await?;
+        Ok(Publisher(connection))
+    }
+
+    /// Each table once, under the name that its changes come with. 42704 if a publication does not exist.
+    pub async fn sources(&mut self, publications: &[String]) -> Result<Vec<Source>> {
+        let known = self.texts("SELECT pubname FROM pg_publication").await?;
+        if let Some(name) = publications.iter().find(|it| !known.contains(it)) {
+            let message = format!("publication \"{name}\" does not exist on the publisher");
+            return Err(Error::new(SqlState::UNDEFINED_OBJECT, message));
+        }
+        let names = Vec::from_iter(publications.iter().map(|it| quote_literal(it))).join(", ");
+        let query = format!(
+            "SELECT t.*, c.oid::int8 AS id, c.relkind = 'p' AS is_partitioned,
+                ARRAY(SELECT relid::oid::int8 FROM pg_partition_ancestors(c.oid)) AS ancestors
+            FROM pg_publication_tables t JOIN pg_namespace n ON n.nspname = t.schemaname
+            JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename WHERE t.pubname IN ({names})"
+        );
+        let mut sources = BTreeMap::new();
+        for source in self.records::<Source>(&query).await? {
+            match sources.entry(source.id) {
+                Entry::Vacant(entry) => _ = entry.insert(source),
+                Entry::Occupied(entry) => entry.into_mut().unite(source)?,
+            }
+        }
+        let ids = Vec::from_iter(sources.keys().copied());
+        let is_published = |id: &i64| ids.binary_search(id).is_ok();
+        sources.retain(|own, it| !it.ancestors.iter().any(|id| id != own && is_published(id)));
+        Ok(sources.into_values().collect())
+    }
+
+    /// Where its stream begins. The publisher waits for its open transactions first.
+    pub async fn create_slot(&mut self, name: &str) -> Result<u64> {
+        self.slot(name, "LOGICAL pgoutput NOEXPORT_SNAPSHOT").await
+    }
+
+    /// Waits for its reader to leave. `false`: there was none of this name.
+    pub async fn drop_slot(&mut self, name: &str) -> Result<bool> {
+        let command = format!("DROP_REPLICATION_SLOT {} WAIT", quoted(name));
+        match self.0.query(&command).await {
+            Err(error) if error.state == SqlState::UNDEFINED_OBJECT => Ok(false),
+            dropped => dropped.map(|_| true),
+        }
+    }
+
+    /// The position before which a slot sends nothing any more.
+    pub(super) async fn confirmed(&mut self, slot: &str) -> Result<Option<Lsn>> {
+        let slot = quote_literal(slot);
+        let query = format!(
+            "SELECT confirmed_flush_lsn FROM pg_replication_slots WHERE slot_name = {slot}"
+        );
+        Ok(self
+            .texts(&query)
+            .await?
+            .pop()
+            .and_then(|it| Lsn::read(&it)))
+    }
+
+    /// Begins a transaction that sees exactly the commits before a position. Only a new slot tells that position.
+    pub(super) async fn begin_snapshot(&mut self, slot: &str) -> Result<u64> {
+        let begin = "BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ";
+        self.0.query(begin).await?;
+        self.slot(slot, "TEMPORARY LOGICAL pgoutput USE_SNAPSHOT")
+            .await
+    }
+
+    pub(super) async fn end_snapshot(&mut self, slot: &str) -> Result<()> {
+        self.0.query("COMMIT").await?;
+        self.drop_slot(slot).await.map(drop)
+    }
+
+    /// Those that its changes have. Before version 18 generated columns are listed and not sent.
+    pub(super) async fn columns(&mut self, source: &Source) -> Result<Vec<String>> {
+        let query = format!(
+            "SELECT attname FROM pg_attribute WHERE attrelid = '{}' AND attnum > 0 AND NOT attisdropped
+            AND (attgenerated = '' OR current_setting('server_version_num')::int >= 180000) ORDER BY attnum",
+            source.id
+        );
+        let mut columns = self.texts(&query).await?;
+        columns.retain(|name| source.columns.as_ref().is_none_or(|it| it.contains(name)));
+        Ok(columns)
+    }
+
+    /// Its rows follow, one in each message. `columns`: quoted, with commas.
+    pub(super) async fn start_copy(&mut self, source: &Source, columns: &str) -> Result<()> {
+        let only = if source.is_partitioned { "" } else { "ONLY " };
+        let name = qualified(&source.schema, &source.name);
+        let filter = source.filter.as_deref().unwrap_or("true");
+        let copy = format!("COPY (SELECT {columns} FROM {only}{name} WHERE {filter}) TO STDOUT");
+        self.0.start(&copy).await
+    }
+
+    pub(super) async fn start_stream(
+        &mut self,
+        slot: &str,
+        subscription: &Subscription,
+    ) -> Result<()> {
+        let names = Vec::from_iter(subscription.publications.iter().map(|it| quoted(it)));
+        let command = format!(
+            "START_REPLICATION SLOT {} LOGICAL {} (proto_version '1', publication_names '{}')",
+            quoted(slot),
+            Lsn(subscription.position),
+            names.join(",").replace('\'', "''")
+        );
+        self.0.start(&command).await
+    }
+
+    pub async fn sequences(&mut self) -> Result<Vec<Sequence>> {
+        self.records("SELECT schemaname AS schema, sequencename AS name, increment_by > 0 AS ascends FROM pg_sequences")
+            .await
+    }
+
+    /// Not from `pg_sequences`, which shows one that the role may not read as unused.
+    pub async fn counter(&mut self, sequence: &Sequence) -> Result<Counter> {
+        let name = qualified(&sequence.schema, &sequence.name);
+        let query = format!("SELECT last_value, is_called FROM {name}");
+        self.records(&query).await?.pop().ok_or_else(unexpected)
+    }
+
+    async fn slot(&mut self, name: &str, kind: &str) -> Result<u64> {
+        let command = format!("CREATE_REPLICATION_SLOT {} {kind}", quoted(name));
+        let rows = self.0.query(&command).await?;
+        let position = rows
+            .first()
+            .and_then(|row| Lsn::read(row.get(1)?.as_ref()?));
+        position.map(|it| it.0).ok_or_else(unexpected)
+    }
+
+    async fn records<T: DeserializeOwned>(&mut self, query: &str) -> Result<Vec<T>> {
+        let rows = self
+            .texts(&format!("SELECT to_json(r) FROM ({query}) r"))
+            .await?;
+        let read = |row: &String| serde_json::from_str(row).map_err(|_| unexpected());
+        rows.iter().map(read).collect()
+    }
+
+    /// Of a query with one column.
+    async fn texts(&mut self, query: &str) -> Result<Vec<String>> {
+        let rows = self.0.query(query).await?;
+        Ok(rows.into_iter().flatten().flatten().collect())
+    }
+}
+
+impl Source {
+    /// With what another publication has of the table.
+    fn unite(&mut self, other: Source) -> Result<()> {
+        if self.columns != other.columns {
+            let Source { schema, name, .. } = other;
+            let message = format!(
+                "cannot use different column lists for table \"{schema}.{name}\" in different publications"
+            );
+            return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        let both = self.filter.take().zip(other.filter);
+        self.filter = both.map(|(own, other)| format!("{own} OR {other}"));
+        Ok(())
+    }
+}
+
+pub(super) fn unexpected() -> Error {
+    let message = "unexpected message from the publisher";
+    Error::new(SqlState::PROTOCOL_VIOLATION, message)
+}
