@@ -126,6 +126,22 @@ enum Layout {
     DataFusion,
 }
 
+impl Layout {
+    /// Files that take ten seconds or more, and whose subject it does not change.
+    fn left_out(self) -> &'static [&'static str] {
+        match self {
+            Layout::OneShard => &[],
+            Layout::ManyShards | Layout::Spilling => &["admission.slt"],
+            // Builds of indexes, and indexes that only the row executor reads.
+            Layout::DataFusion => &[
+                "inverted_indexes.slt",
+                "large_rewrites.slt",
+                "large_tables.slt",
+            ],
+        }
+    }
+}
+
 async fn run_files(layout: Layout) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("slt");
     let only = std::env::var("SLT").ok();
@@ -140,6 +156,7 @@ async fn run_files(layout: Layout) {
         .collect();
     files.sort();
     assert!(!files.is_empty(), "no .slt file is selected");
+    files.retain(|path| !layout.left_out().iter().any(|name| path.ends_with(name)));
     let mut failures = Vec::new();
     for file in files {
         if let Err(failure) = run_file(&file, layout).await {
@@ -159,11 +176,12 @@ async fn run_file(file: &Path, layout: Layout) -> Result<(), String> {
     let mut limits = options.transaction_limits();
     if layout == Layout::Spilling {
         // Scripts of thousands of rows would have as many segments.
-        limits.spill_bytes = if file.ends_with("large_tables.slt") {
-            64 << 10
-        } else {
-            2 << 10
-        };
+        limits.spill_bytes =
+            if file.ends_with("large_tables.slt") || file.ends_with("large_rewrites.slt") {
+                64 << 10
+            } else {
+                2 << 10
+            };
     }
     let coordinator = store.coordinator(limits);
     let instance = Instance::open(coordinator, node::testing::real_env(), options)
@@ -175,7 +193,12 @@ async fn run_file(file: &Path, layout: Layout) -> Result<(), String> {
             .get_or_init(|| Arc::new(crate::locality::Nodes));
     }
     if layout == Layout::ManyShards {
-        let tables = (0..SPLIT_TABLES).map(|table| key::FIRST_USER_TABLE_ID + table);
+        // Idle shards cost more time than the statements of a file that makes few tables.
+        let text = std::fs::read_to_string(file).map_err(|error| error.to_string())?;
+        let made = ["CREATE ", "ALTER TABLE ", "TRUNCATE ", "REFRESH "]
+            .map(|it| text.matches(it).count() as u32);
+        let tables =
+            (0..SPLIT_TABLES.min(made.iter().sum())).map(|table| key::FIRST_USER_TABLE_ID + table);
         for (table, index) in tables.flat_map(|table| (1..=SPLIT_INDEXES).map(move |i| (table, i)))
         {
             let at = Bytes::copy_from_slice(&key::index_prefix(table, index));

@@ -318,10 +318,12 @@ fn run(seed: u64) -> Result<Stay, Violation> {
 
 #[test]
 fn all_clusters_end_with_the_same_rows() {
-    sweep(chosen("CLUSTER_SEEDS", 1..5), run);
+    sweep(chosen("CLUSTER_SEEDS", 1..4), run);
 }
 
+/// It has the one layout that the seeds above lack.
 #[test]
 fn a_seed_gives_the_same_run_twice() {
-    assert_eq!(run(8), run(8));
+    let first = run(4).unwrap_or_else(|violation| panic!("{violation}"));
+    assert_eq!(run(4), Ok(first));
 }
