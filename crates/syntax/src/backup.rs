@@ -187,8 +187,9 @@ impl Parser<'_> {
 /// A location without the credentials that may follow its path.
 pub fn shown_location(url: &str) -> &str {
     let plain = url.split(['?', '#']).next().unwrap_or(url);
-    // A password in the place of a user's may hold a slash, so nothing tells where it ends.
-    match plain.starts_with("file:///") || !plain.contains('@') {
+    // A password in the place of a user's may hold a slash, so nothing tells where it ends. Settings may lack their `?`.
+    let has_settings = plain.split_once('&').is_some_and(|it| it.1.contains('='));
+    match plain.starts_with("file:///") || !(plain.contains('@') || has_settings) {
         true => plain.trim_end_matches('/'),
         false => "***",
     }

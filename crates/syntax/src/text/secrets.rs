@@ -179,6 +179,8 @@ mod tests {
                 "DROP BACKUP 'a' IN 's3://b'",
             ),
             ("BACKUP TO \"az://c?sas=k\"", "BACKUP TO '***'"),
+            ("BACKUP TO 'az://c/p&sas=k'", "BACKUP TO '***'"),
+            ("BACKUP TO 's3://b/r&d'", "BACKUP TO 's3://b/r&d'"),
             ("BACKUP TO az://c?sas=k", "BACKUP TO az'***'"),
             (
                 "BACKUP TO '/a' WITH (passphrase = \"p\")",
