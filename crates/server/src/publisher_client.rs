@@ -1,6 +1,6 @@
 //! The connections of subscriptions to their publishers, by the program's own [`crate::client`].
 
-use crate::client::{Answer, Connection, Failure, Row, Settings};
+use crate::client::{Answer, Canceller, Connection, Failure, Row, Settings};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use sql::subscriptions::{Connector, PublisherConnection};
@@ -40,7 +40,12 @@ impl Connector for PublisherClient {
 
 impl PublisherConnection for Connection {
     fn query<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<Vec<Row>>> {
-        Box::pin(async move { self.query_hearing(sql, &mut drop).await.map_err(error) })
+        Box::pin(async move {
+            let mut running = Running(Some(self.canceller()));
+            let rows = self.query_hearing(sql, &mut drop).await;
+            running.0 = None;
+            rows.map_err(error)
+        })
     }
 
     fn start<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<()>> {
@@ -70,6 +75,19 @@ impl PublisherConnection for Connection {
 
     fn send<'a>(&'a mut self, data: &'a [u8]) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move { self.copy(data).await.map_err(error) })
+    }
+}
+
+/// Cancels a query that is given up. PostgreSQL does not notice a closed connection while it waits, and keeps its slot so long.
+struct Running(Option<Canceller>);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        if let Some(canceller) = self.0.take()
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            runtime.spawn(async move { canceller.cancel().await });
+        }
     }
 }
 

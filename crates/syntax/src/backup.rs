@@ -177,6 +177,7 @@ impl Parser<'_> {
                     let token = parser.next();
                     parser.token_text(token).to_owned()
                 }
+                TokenKind::QuotedName => folded(&parser.label()?),
                 _ => parser.string()?,
             };
             Ok((name, Some(value)))

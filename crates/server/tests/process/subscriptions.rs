@@ -192,3 +192,88 @@ async fn an_error_stops_at_its_transaction_and_no_change_is_lost_silently() {
     assert!(!new.rows("pg_subscription").await.contains("secret"));
     new.refuses("ALTER SUBSCRIPTION s DISABLE", "42501").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copies_wait_for_the_slot_and_see_columns_that_were_added_meanwhile() {
+    const TABLES: &str = "CREATE TABLE early (id int); CREATE TABLE late (id int)";
+    let (old, new) = tokio::join!(Server::with(TABLES), Server::with(TABLES));
+    old.run("CREATE PUBLICATION p FOR ALL TABLES").await;
+    new.run(&format!(
+        "{} WITH (create_slot = false)",
+        old.subscription()
+    ))
+    .await;
+    let lacks_slot = "SELECT count(*) FROM phantom.subscriptions WHERE last_error LIKE '42704%'";
+    until(&new.client, lacks_slot, 1).await;
+    old.run("INSERT INTO early VALUES (1)").await;
+
+    new.run(
+        "CREATE SEQUENCE arrivals; SELECT pg_advisory_lock(1);
+        CREATE FUNCTION wait() RETURNS trigger LANGUAGE plpgsql AS
+            $$ BEGIN PERFORM nextval('public.arrivals'); PERFORM pg_advisory_xact_lock(1); RETURN new; END $$;
+        CREATE TRIGGER wait BEFORE INSERT ON early FOR EACH ROW EXECUTE FUNCTION wait();
+        ALTER TABLE early ENABLE ALWAYS TRIGGER wait",
+    ).await;
+    old.run("SELECT pg_create_logical_replication_slot('s', 'pgoutput')")
+        .await;
+    until(
+        &new.client,
+        "SELECT count(*) FROM arrivals WHERE is_called",
+        1,
+    )
+    .await;
+    for server in [&new, &old] {
+        server
+            .run("ALTER TABLE late ADD note text; CREATE TABLE forgotten (id int)")
+            .await;
+    }
+    old.run("INSERT INTO late VALUES (1, 'kept'); INSERT INTO forgotten VALUES (1)")
+        .await;
+    new.run("SELECT pg_advisory_unlock(1)").await;
+    new.catches_up_with(&old).await;
+    let ignored = "SELECT concat(ignored_tables) FROM phantom.subscriptions";
+    assert_eq!(new.text(ignored).await, "forgotten");
+    new.run("ALTER SUBSCRIPTION s REFRESH PUBLICATION").await;
+    new.catches_up_with(&old).await;
+    assert_eq!(new.text(ignored).await, "");
+    for table in ["early", "late", "forgotten"] {
+        assert_eq!(new.rows(table).await, old.rows(table).await);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deferred_trigger_has_the_rights_of_its_owner_and_leaves_no_setting() {
+    const TABLES: &str = "CREATE TABLE t (id int); CREATE TABLE u (id int)";
+    let (old, new) = tokio::join!(Server::with(TABLES), Server::with(TABLES));
+    old.run("CREATE PUBLICATION p FOR ALL TABLES; INSERT INTO t VALUES (1)")
+        .await;
+    new.run(
+        "CREATE ROLE ann; ALTER TABLE t OWNER TO ann;
+        CREATE TABLE seen (id int, role text, has_path bool); GRANT INSERT ON seen TO ann;
+        CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+            INSERT INTO public.seen VALUES (new.id, current_user, current_schema IS NOT NULL);
+            SET search_path = public; RETURN NULL;
+        END $$",
+    )
+    .await;
+    for table in ["t", "u"] {
+        new.run(&format!(
+            "CREATE CONSTRAINT TRIGGER note AFTER INSERT ON {table} INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION note();
+            ALTER TABLE {table} ENABLE ALWAYS TRIGGER note"
+        )).await;
+    }
+    // As in a dump.
+    new.run(&format!(
+        "{} WITH (run_as_owner = true, synchronous_commit = \"on\")",
+        old.subscription()
+    ))
+    .await;
+    new.catches_up_with(&old).await;
+    old.run("INSERT INTO t VALUES (2); INSERT INTO u VALUES (3)")
+        .await;
+    until(&new.client, "SELECT count(*) FROM seen", 3).await;
+    assert_eq!(
+        new.rows("seen").await,
+        r#"{"(1,ann,f)","(2,ann,f)","(3,phantom,f)"}"#
+    );
+}

@@ -3,7 +3,7 @@
 use super::Session;
 use super::settings::SettingsMark;
 use super::shared::SessionShared;
-use crate::access::{Actor, denied};
+use crate::access::{Actor, PUBLIC, denied};
 use crate::catalog::descriptor::ObjectId;
 use std::sync::Arc;
 use syntax::{ChannelStatement, Statement};
@@ -32,8 +32,9 @@ impl Session {
         };
         self.shared.with_settings_quietly(|settings| {
             acting.is_other = settings.authority().role != role;
-            acting.mark =
-                (acting.is_other && matches!(actor, Actor::Owner(_))).then(|| settings.mark());
+            // A session without a role runs the code of several owners in turn.
+            let is_owner = matches!(actor, Actor::Owner(_)) || settings.actor == Some(PUBLIC);
+            acting.mark = (acting.is_other && is_owner).then(|| settings.mark());
             acting.was_restricted = settings.is_restricted;
             settings.is_restricted |= acting.mark.is_some();
             acting.before = settings.actor.replace(role);

@@ -3,7 +3,7 @@
 use super::Session;
 use super::acting::Acting;
 use super::prepared::Prepared;
-use crate::access::Actor;
+use crate::access::{Actor, PUBLIC};
 use crate::catalog::descriptor::ObjectId;
 use crate::dml::ConstraintModes;
 use crate::instance::Instance;
@@ -11,7 +11,7 @@ use crate::response::Response;
 use bytes::Bytes;
 use std::sync::Arc;
 use syntax::Statement;
-use txn::Transaction;
+use txn::{ReadTime, Transaction};
 use types::{Datum, Result, SqlType};
 
 /// As in PostgreSQL: the publisher has checked foreign keys and fired triggers, and a policy is an error, not a filter.
@@ -54,7 +54,12 @@ impl ApplyingSession {
     }
 
     pub async fn commit(&mut self) -> Result<()> {
+        // A deferred trigger takes the role of its statement. Nothing else that was deferred may have any rights.
+        self.act_as(PUBLIC);
+        self.txn()?.set_read_time(ReadTime::Newest);
+        self.session.deferred_checks().await?;
         self.acting = None;
+        self.session.refresh_settings();
         self.session.commit_block().await
     }
 

@@ -17,7 +17,7 @@ use crate::subscriptions::stored::{self, Phase, SubscribedTable, Subscription};
 use crate::subscriptions::{qualified, relation_named, table_named};
 use std::collections::BTreeSet;
 use syntax::subscription::{Action, Alteration, SubscriptionStatement};
-use txn::kv::LockMode;
+use txn::kv::{Isolation, LockMode};
 use types::{Error, Release, Result, SqlState};
 
 impl Session {
@@ -26,8 +26,7 @@ impl Session {
         statement: &SubscriptionStatement,
     ) -> Result<()> {
         let (name, command) = (&statement.name, statement.command());
-        self.ensure_active();
-        self.begin_statement().await?;
+        self.begin_beside_worker().await?;
         if !(self.expr_settings.authority.rights(&self.catalog())).is_superuser {
             return Err(denied(
                 "must be superuser to create, alter or drop subscriptions",
@@ -95,7 +94,7 @@ impl Session {
             ));
         }
         if !connects {
-            let message = "the subscription is not connected: create its slot, ENABLE it, and REFRESH PUBLICATION";
+            let message = "the subscription is not connected: create its slot, REFRESH PUBLICATION, and ENABLE it";
             self.tell_of_subscription(message.into());
             return self.keep_subscription(subscription, false).await;
         }
@@ -170,6 +169,7 @@ impl Session {
         }
         if refreshes {
             self.refresh_tables(&it, copies).await?;
+            it.report.ignored_tables.clear();
         }
         self.keep_subscription(it, is_enabled).await
     }
@@ -184,8 +184,7 @@ impl Session {
             // The worker lets go of the slot once it sees this.
             self.keep_subscription(subscription.clone(), false).await?;
             self.commit_active().await?;
-            self.ensure_active();
-            self.begin_statement().await?;
+            self.begin_beside_worker().await?;
             let again = self.lock_subscription(&subscription.name).await?;
             let is_same = |it: &Subscription| {
                 (it.oid, &it.slot, it.job) == (subscription.oid, &subscription.slot, None)
@@ -308,6 +307,17 @@ impl Session {
             subscription.key(),
             &subscription,
         )
+    }
+
+    /// The worker writes the subscription's row with each commit, so a stricter level would fail again and again.
+    async fn begin_beside_worker(&mut self) -> Result<()> {
+        self.ensure_active();
+        if !self.counts_as_block() && !self.active_mut()?.txn.has_begun() {
+            self.active_mut()?
+                .txn
+                .set_isolation(Isolation::ReadCommitted)?;
+        }
+        self.begin_statement().await.map(drop)
     }
 
     async fn lock_subscription(&mut self, name: &str) -> Result<Option<Subscription>> {

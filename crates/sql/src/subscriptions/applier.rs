@@ -7,7 +7,7 @@ use crate::instance::Instance;
 use crate::session::applying::ApplyingSession;
 use crate::session::prepared::Prepared;
 use logical::{Change, Field, PublishedTable};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use types::{Datum, Result};
 
@@ -23,6 +23,8 @@ pub(super) struct Applier<'a> {
     pub session: ApplyingSession,
     /// Updates and deletions that found no row.
     pub missing_rows: i64,
+    /// Those that had changes and are not the subscription's, by their ids here.
+    pub ignored_tables: BTreeSet<ObjectId>,
     instance: &'a Instance,
     database: ObjectId,
     /// By the ids that tables have here: see [`super::stored::SubscribedTable`].
@@ -53,6 +55,7 @@ impl<'a> Applier<'a> {
         Ok(Applier {
             session: ApplyingSession::new(instance, database)?,
             missing_rows: 0,
+            ignored_tables: BTreeSet::new(),
             instance,
             database,
             copied_at,
@@ -83,6 +86,8 @@ impl<'a> Applier<'a> {
         if change.old.is_some() || self.inserted.as_ref().is_some_and(|it| it.id != id) {
             self.flush().await?;
         }
+        // Values are not read with what the triggers of another owner have set.
+        self.session.act_as(target.table.owner);
         let (mut values, mut bytes) = (Vec::with_capacity(fields.len()), 0);
         for (number, field) in fields {
             let column = target.column(number);
@@ -214,8 +219,13 @@ impl<'a> Applier<'a> {
         }
         let published = self.published.get(&id).ok_or_else(unexpected)?;
         let catalog = self.instance.catalog.current();
-        let table = table_named(&catalog, self.database, &published.schema, &published.name)?;
-        if self.copied_at.get(&table.oid).is_none_or(|it| commit < *it) {
+        let table = table_named(&catalog, self.database, &published.schema, &published.name)
+            .map_err(|error| error.hint("Definitions are not replicated. Create the table here, and use ALTER SUBSCRIPTION ... REFRESH PUBLICATION."))?;
+        let Some(copied_at) = self.copied_at.get(&table.oid) else {
+            self.ignored_tables.insert(table.oid);
+            return Ok(None);
+        };
+        if commit < *copied_at {
             return Ok(None);
         }
         let target = Arc::new(Target::new(table, published)?);

@@ -49,7 +49,7 @@ impl<'s> Options<'s> {
         subscription.slot.as_deref().map(check_slot).transpose()?;
         subscription.disables_on_error =
             self.flag("disable_on_error", subscription.disables_on_error)?;
-        for name in ["two_phase", "failover", "run_as_owner"] {
+        for name in ["two_phase", "failover"] {
             if self.flag(name, false)? {
                 return Err(Error::unsupported(format!("a subscription with {name}")));
             }
@@ -60,6 +60,8 @@ impl<'s> Options<'s> {
                     .hint("phantom.replicate() replicates in both directions between clusters."),
             );
         }
+        // From version 16 on, `pg_dump` turns it on for each subscription here. A restore must not give rights to the owners of tables.
+        self.flag("run_as_owner", false)?;
         // These choose how changes travel, or concern owners who are no superusers. The rows are the same.
         for name in [
             "binary",

@@ -35,7 +35,7 @@ pub trait Connector: Send + Sync {
 
 /// Errors are the publisher's, or 08006.
 pub trait PublisherConnection: Send {
-    /// The rows of a simple query, as text.
+    /// The rows of a simple query, as text. It is canceled if the future is dropped.
     fn query<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<Vec<Vec<Option<String>>>>>;
 
     /// Begins COPY TO STDOUT or START_REPLICATION.
@@ -97,7 +97,10 @@ impl Publisher {
         let connector = instance.connector()?;
         let connecting = connector.connect(&subscription.connection, &subscription.name);
         let mut connection = connecting.await?;
-        connection.query(SETTINGS).await?;
+        // In older releases of PostgreSQL, a replication connection takes one statement at a time.
+        for statement in SETTINGS.split(';') {
+            connection.query(statement.trim()).await?;
+        }
         Ok(Publisher(connection))
     }
 
@@ -108,12 +111,34 @@ impl Publisher {
             let message = format!("publication \"{name}\" does not exist on the publisher");
             return Err(Error::new(SqlState::UNDEFINED_OBJECT, message));
         }
+        self.sources_where(publications, "true").await
+    }
+
+    /// As it is in the open snapshot: it may have got columns, or been replaced, while other tables were copied.
+    pub(super) async fn source_now(
+        &mut self,
+        publications: &[String],
+        source: &Source,
+    ) -> Result<Source> {
+        let (schema, name) = (quote_literal(&source.schema), quote_literal(&source.name));
+        let condition = format!("t.schemaname = {schema} AND t.tablename = {name}");
+        self.sources_where(publications, &condition)
+            .await?
+            .pop()
+            .ok_or_else(altered)
+    }
+
+    async fn sources_where(
+        &mut self,
+        publications: &[String],
+        condition: &str,
+    ) -> Result<Vec<Source>> {
         let names = Vec::from_iter(publications.iter().map(|it| quote_literal(it))).join(", ");
         let query = format!(
             "SELECT t.*, c.oid::int8 AS id, c.relkind = 'p' AS is_partitioned,
                 ARRAY(SELECT relid::oid::int8 FROM pg_partition_ancestors(c.oid)) AS ancestors
             FROM pg_publication_tables t JOIN pg_namespace n ON n.nspname = t.schemaname
-            JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename WHERE t.pubname IN ({names})"
+            JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename WHERE t.pubname IN ({names}) AND {condition}"
         );
         let mut sources = BTreeMap::new();
         for source in self.records::<Source>(&query).await? {
@@ -143,16 +168,24 @@ impl Publisher {
     }
 
     /// The position before which a slot sends nothing any more.
-    pub(super) async fn confirmed(&mut self, slot: &str) -> Result<Option<Lsn>> {
-        let slot = quote_literal(slot);
+    pub(super) async fn confirmed(&mut self, name: &str) -> Result<Lsn> {
+        let slot = quote_literal(name);
         let query = format!(
             "SELECT confirmed_flush_lsn FROM pg_replication_slots WHERE slot_name = {slot}"
         );
-        Ok(self
-            .texts(&query)
-            .await?
-            .pop()
-            .and_then(|it| Lsn::read(&it)))
+        let confirmed = self.texts(&query).await?.pop();
+        confirmed.and_then(|it| Lsn::read(&it)).ok_or_else(|| {
+            let message = format!("replication slot \"{name}\" does not exist on the publisher");
+            Error::new(SqlState::UNDEFINED_OBJECT, message)
+        })
+    }
+
+    /// All that it has ever sent lies before this. PhantomDB's positions are times, on which its nodes need not agree.
+    pub(super) async fn end_of_log(&mut self) -> Result<u64> {
+        match self.is_phantomdb().await? {
+            true => Ok(u64::MAX),
+            false => self.position("IDENTIFY_SYSTEM", 2).await,
+        }
     }
 
     /// Begins a transaction that sees exactly the commits before a position. Only a new slot tells that position.
@@ -161,6 +194,22 @@ impl Publisher {
         self.0.query(begin).await?;
         self.slot(slot, "TEMPORARY LOGICAL pgoutput USE_SNAPSHOT")
             .await
+    }
+
+    /// After its copy, which has locked it. PostgreSQL shows a table as empty that was rewritten or replaced since the snapshot: 40001.
+    pub(super) async fn check_storage(&mut self, source: &Source) -> Result<()> {
+        let (id, name) = (
+            source.id,
+            quote_literal(&qualified(&source.schema, &source.name)),
+        );
+        let others = format!(
+            "SELECT oid FROM pg_class WHERE oid IN (SELECT '{id}'::oid UNION SELECT relid::oid FROM pg_partition_tree('{id}'))
+            AND (relfilenode <> pg_relation_filenode(oid) OR {name}::regclass::oid <> '{id}')"
+        );
+        match self.is_phantomdb().await? || self.texts(&others).await?.is_empty() {
+            true => Ok(()),
+            false => Err(altered()),
+        }
     }
 
     pub(super) async fn end_snapshot(&mut self, slot: &str) -> Result<()> {
@@ -216,12 +265,21 @@ impl Publisher {
         self.records(&query).await?.pop().ok_or_else(unexpected)
     }
 
+    async fn is_phantomdb(&mut self) -> Result<bool> {
+        let version = self.texts("SELECT version()").await?;
+        Ok(version.iter().any(|it| it.contains("(PhantomDB ")))
+    }
+
     async fn slot(&mut self, name: &str, kind: &str) -> Result<u64> {
         let command = format!("CREATE_REPLICATION_SLOT {} {kind}", quoted(name));
-        let rows = self.0.query(&command).await?;
+        self.position(&command, 1).await
+    }
+
+    async fn position(&mut self, command: &str, column: usize) -> Result<u64> {
+        let rows = self.0.query(command).await?;
         let position = rows
             .first()
-            .and_then(|row| Lsn::read(row.get(1)?.as_ref()?));
+            .and_then(|row| Lsn::read(row.get(column)?.as_ref()?));
         position.map(|it| it.0).ok_or_else(unexpected)
     }
 
@@ -254,6 +312,11 @@ impl Source {
         self.filter = both.map(|(own, other)| format!("{own} OR {other}"));
         Ok(())
     }
+}
+
+pub(super) fn altered() -> Error {
+    let message = "the table was altered just before its copy";
+    Error::new(SqlState::SERIALIZATION_FAILURE, message)
 }
 
 pub(super) fn unexpected() -> Error {

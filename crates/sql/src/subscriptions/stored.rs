@@ -10,6 +10,7 @@ use crate::catalog::store::span_of;
 use crate::context::ReadView;
 use crate::json_rows;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use txn::kv::Key;
 use types::{Result, key};
 
@@ -49,6 +50,9 @@ pub(crate) struct Report {
     pub commit_micros: Option<i64>,
     /// Updates and deletions that found no row.
     pub missing_rows: i64,
+    /// Those whose changes were left out since the last refresh, as they are not the subscription's.
+    #[serde(default)]
+    pub ignored_tables: BTreeSet<ObjectId>,
     pub copy_errors: i64,
     pub apply_errors: i64,
     pub last_error: Option<(String, i64)>,

@@ -200,6 +200,9 @@ impl<'a, 'w> Stream<'a, 'w> {
             it.report.stored_micros = Some(now_micros);
             it.report.commit_micros = commit_micros.or(it.report.commit_micros);
             it.report.missing_rows += missing_rows;
+            it.report
+                .ignored_tables
+                .append(&mut self.applier.ignored_tables);
         });
         committed.await?;
         self.batch = None;

@@ -83,6 +83,15 @@ impl Target {
             let values = self.written.iter().map(|it| (*it, new[*it]));
             return Ok((Form::Insert { rows: 1 }, values.collect()));
         };
+        if self.key.is_empty() {
+            let message = format!(
+                "publisher did not send a replica identity for table {}",
+                self.name
+            );
+            return Err(Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).hint(
+                "With publish_via_partition_root, a partitioned table needs the replica identity that its partitions have.",
+            ));
+        }
         let compared = Vec::from_iter(
             self.key
                 .iter()
@@ -149,12 +158,7 @@ impl Target {
                 false => format!("{column}::text COLLATE \"C\" = {value}::text COLLATE \"C\""),
             }
         };
-        let terms = self
-            .key
-            .iter()
-            .map(term)
-            .reduce(|all, it| all + " AND " + &it);
-        let terms = terms.unwrap_or_else(|| "true".into());
+        let terms = Vec::from_iter(self.key.iter().map(term)).join(" AND ");
         match self.is_key_unique {
             true => terms,
             false => format!(

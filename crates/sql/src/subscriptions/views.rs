@@ -38,6 +38,7 @@ pub(crate) fn table() -> VirtualTable {
             ("position", PG_LSN.sql_type()),
             ("last_commit", TimestampTz(None)),
             ("missing_rows", Int8),
+            ("ignored_tables", Text),
             ("last_error", Text),
             ("last_error_at", TimestampTz(None)),
         ],
@@ -90,6 +91,8 @@ async fn summaries(ctx: &StatementContext) -> Result<Vec<Row>> {
                     true => Some(error.as_str()),
                     false => error.split(':').next(),
                 });
+        let name = |oid: &_| Some(ctx.catalog.table(*oid)?.name.as_str());
+        let ignored = Vec::from_iter(report.ignored_tables.iter().filter_map(name)).join(", ");
         rows.push(vec![
             text(&it.name),
             text(&instance.connector()?.describe(&it.connection)?),
@@ -101,6 +104,7 @@ async fn summaries(ctx: &StatementContext) -> Result<Vec<Row>> {
             position(Some(it.position)),
             time(report.commit_micros),
             Datum::Int8(report.missing_rows),
+            optional_text((!ignored.is_empty()).then_some(ignored.as_str())),
             optional_text(error),
             time(report.last_error.as_ref().map(|(_, micros)| *micros)),
         ]);

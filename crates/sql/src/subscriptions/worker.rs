@@ -1,11 +1,11 @@
 //! The job of a subscription: copies the tables that are new, follows the slot, and begins again after an error.
 
 use super::applier::Applier;
-use super::publisher::{Publisher, Source};
+use super::publisher::{Publisher, Source, altered};
 use super::stored::{self, Phase, SubscribedTable, Subscription};
 use super::stream::Stream;
 use super::target::{Target, table_named};
-use crate::catalog::descriptor::{ObjectId, Table};
+use crate::catalog::descriptor::ObjectId;
 use crate::instance::Instance;
 use crate::jobs::{self, Job};
 use crate::json_rows;
@@ -43,6 +43,8 @@ pub(super) struct Worker<'a> {
     /// Transactions up to this position get a commit each.
     pub singly_until: u64,
     is_copying: bool,
+    /// Its error would be gone after a while, and the harm would not.
+    gives_up: bool,
 }
 
 /// Until the subscription of this name has another job, or none.
@@ -83,6 +85,7 @@ async fn keep_trying(instance: &Arc<Instance>, key: &Key, job: ObjectId) {
                 subscription,
                 singly_until,
                 is_copying: false,
+                gives_up: false,
             };
             if let Err(error) = jobs::contained(Box::pin(worker.run())).await
                 && let Err(unnoted) = worker.note(&error).await
@@ -103,13 +106,34 @@ impl Worker<'_> {
     async fn run(&mut self) -> Result<()> {
         let instance = self.instance;
         let mut publisher = Publisher::connect(instance, &self.subscription).await?;
-        let copied_at = self.copy_new_tables(&mut publisher).await?;
         let slot = self.subscription.slot.clone();
         let slot = slot.expect("a subscription without a slot is disabled");
+        self.check_log(&mut publisher).await?;
+        // The slot must be older than the copies, and still be where it was when they are done.
+        self.check_slot(&mut publisher, &slot).await?;
+        let copied_at = self.copy_new_tables(&mut publisher).await?;
         self.check_slot(&mut publisher, &slot).await?;
         publisher.start_stream(&slot, &self.subscription).await?;
         let applier = Applier::new(instance, self.subscription.database, copied_at)?;
         Stream::new(self, publisher, applier).run().await
+    }
+
+    /// A publisher that is asked for a position which it has not reached leaves out all until then, without an error.
+    async fn check_log(&mut self, publisher: &mut Publisher) -> Result<()> {
+        let (end, own) = (
+            Lsn(publisher.end_of_log().await?),
+            Lsn(self.subscription.position),
+        );
+        if own <= end {
+            return Ok(());
+        }
+        self.gives_up = true;
+        let message =
+            format!("the publisher's log ends at {end}, and the subscription is already at {own}");
+        Err(
+            Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .hint("If it is another server, or has lost commits, subscribe anew."),
+        )
     }
 
     /// A publisher that is asked for an earlier position than its slot's begins at the slot's, without an error.
@@ -118,9 +142,12 @@ impl Worker<'_> {
             publisher.confirmed(slot).await?,
             Lsn(self.subscription.position),
         );
-        let Some(confirmed) = confirmed.filter(|it| own.0 != 0 && *it > own) else {
+        if confirmed <= own {
             return Ok(());
-        };
+        }
+        if own.0 == 0 {
+            return self.store(|it| it.position = confirmed.0).await;
+        }
         if self.subscription.skip == Some(confirmed.0) {
             return self
                 .store(|it| (it.position, it.skip) = (confirmed.0, None))
@@ -162,7 +189,7 @@ impl Worker<'_> {
                         .find(|it| it.oid == table.oid && is_new(it))
                 {
                     let place = format!("copying table \"{}.{}\"", source.schema, source.name);
-                    let copied = self.copy(publisher, &source, table).await;
+                    let copied = self.copy(publisher, &source, table.oid).await;
                     new.copied_at = Some(copied.map_err(|error| error.context(place))?);
                 }
             }
@@ -187,15 +214,16 @@ impl Worker<'_> {
         &mut self,
         publisher: &mut Publisher,
         source: &Source,
-        table: Arc<Table>,
+        oid: ObjectId,
     ) -> Result<u64> {
-        let (oid, owner) = (table.oid, table.owner);
         let slot = format!(
             "phantom_copy_{}_{}",
             self.subscription.oid,
             self.now_micros()
         );
         let position = publisher.begin_snapshot(&slot).await?;
+        let publications = &self.subscription.publications;
+        let source = &publisher.source_now(publications, source).await?;
         let columns = publisher.columns(source).await?.into_iter();
         let published = PublishedTable {
             schema: source.schema.clone(),
@@ -203,16 +231,22 @@ impl Worker<'_> {
             is_full: false,
             columns: columns.map(|name| (name, false)).collect(),
         };
+        let mut session = self.begin().await?;
+        let (catalog, database) = (self.instance.catalog.current(), self.subscription.database);
+        let table = table_named(&catalog, database, &source.schema, &source.name)?;
+        if table.oid != oid {
+            return Err(altered());
+        }
         let target = Target::new(table, &published)?;
         let columns = target.written_columns();
         publisher.start_copy(source, &columns).await?;
-        let mut session = self.begin().await?;
         let copy = match columns.is_empty() {
             true => format!("COPY {} FROM STDIN", target.name),
             false => format!("COPY {} ({columns}) FROM STDIN", target.name),
         };
-        session.execute(owner, &copy).await?;
+        session.execute(target.table.owner, &copy).await?;
         let rows = self.copy_rows(publisher, &mut session, oid).await?;
+        publisher.check_storage(source).await?;
         publisher.end_snapshot(&slot).await?;
 
         // In the order in which ALTER takes these locks.
@@ -273,13 +307,14 @@ impl Worker<'_> {
         let is_new = last.is_none_or(|(known, _)| *known != text);
         // The job before this one may still have the slot.
         let lasts = !passes(error) && error.state != SqlState::OBJECT_IN_USE;
-        let (is_copying, now_micros) = (self.is_copying, self.now_micros());
+        let (is_copying, gives_up, now_micros) =
+            (self.is_copying, self.gives_up, self.now_micros());
         let stored = self.store(|it| {
             it.report.phase = Phase::Retrying;
             it.report.last_error = Some((text.clone(), now_micros));
             it.report.copy_errors += i64::from(lasts && is_copying);
             it.report.apply_errors += i64::from(lasts && !is_copying);
-            if lasts && it.disables_on_error {
+            if gives_up || lasts && it.disables_on_error {
                 it.job = None;
             }
         });
