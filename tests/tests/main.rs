@@ -9,6 +9,7 @@ mod actions;
 mod builds;
 mod business;
 mod clusters;
+mod exchanges;
 mod executors;
 mod flat;
 mod gateways;

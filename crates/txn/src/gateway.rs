@@ -66,7 +66,7 @@ pub use asking::{Connect, MapSource};
 pub use nearby::NEAREST_LAG;
 pub use pools::POOL_LIFE;
 pub use search::PATIENCE;
-use sharding::{Route, Router, ShardDescriptor, ShardMap};
+use sharding::{Route, Router, ShardDescriptor, ShardId, ShardMap};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -273,6 +273,18 @@ impl Shards for Gateway {
 
     fn is_elsewhere(&self, key: &[u8]) -> bool {
         self.shared.router.load().route(key).holder != Some(self.shared.store)
+    }
+
+    fn is_any_elsewhere(&self, span: &Span) -> bool {
+        let router = self.shared.router.load();
+        let mut routes = router.overlapping(&span.start, Some(&span.end));
+        routes.any(|route| route.holder != Some(self.shared.store))
+    }
+
+    fn far_shard(&self, key: &[u8]) -> Option<ShardId> {
+        let router = self.shared.router.load();
+        let route = router.route(key);
+        (route.holder != Some(self.shared.store)).then_some(route.shard.id)
     }
 
     fn holds_lease(&self, key: &[u8]) -> bool {

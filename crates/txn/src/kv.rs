@@ -8,6 +8,7 @@ use crate::history::{HistoryPage, HistoryRequest};
 use crate::overlay::Overlay;
 use crate::two_phase::HoldRequest;
 use bytes::Bytes;
+use sharding::ShardId;
 use std::sync::Arc;
 use std::time::Duration;
 use types::{MaybeReady, Result, StoreId, Timestamp, key};
@@ -204,7 +205,7 @@ pub enum WaitPolicy {
     SkipLocked,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ScanRequest {
     pub span: Span,
     pub at: Timestamp,
@@ -215,7 +216,7 @@ pub struct ScanRequest {
     pub limit_bytes: usize,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct ScanPage {
     /// Key, value, and the timestamp at which the version was committed.
     pub rows: Vec<(Key, Value, Timestamp)>,
@@ -493,6 +494,16 @@ pub trait Shards: Send + Sync + 'static {
     /// Whether another node is believed to hold the key's lease. Asks nobody.
     fn is_elsewhere(&self, _key: &[u8]) -> bool {
         false
+    }
+
+    /// The same for any key of a span.
+    fn is_any_elsewhere(&self, _span: &Span) -> bool {
+        false
+    }
+
+    /// The shard of a key that [is elsewhere](Shards::is_elsewhere).
+    fn far_shard(&self, _key: &[u8]) -> Option<ShardId> {
+        None
     }
 
     /// Whether this node's own replica says that it holds the key's lease. Unlike [`Shards::is_elsewhere`] it is right on a node

@@ -27,6 +27,7 @@ pub mod node_clock;
 mod overlay;
 mod part;
 mod read_set;
+mod remembered;
 pub mod rpc;
 mod runs;
 mod savepoint;
@@ -48,6 +49,7 @@ pub use lock_table::{Acquire, ListedLock, LockLimits, LockTable, Queue, Ticket, 
 pub use merge::OWN_WRITE;
 pub use overlay::Overlay;
 pub use part::{Part, PartOptions, Unpacked};
+pub use remembered::Remembered;
 pub use savepoint::SavepointId;
 pub use sequencer::{Footprint, Sequencer};
 pub use snapshots::ActiveSnapshots;

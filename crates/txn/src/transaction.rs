@@ -29,6 +29,7 @@
 
 mod ahead;
 mod large;
+mod many_rows;
 mod nested;
 mod preparing;
 mod release;
@@ -368,9 +369,7 @@ impl Transaction {
         policy: WaitPolicy,
     ) -> MaybeReady<Result<bool>> {
         let known = self.locks.get(key).copied();
-        if let Some(Some(held)) = known
-            && held >= mode
-        {
+        if known.flatten() >= Some(mode) || self.known.holds(key, mode) {
             return MaybeReady::ready(Ok(true));
         }
         if known.is_none()

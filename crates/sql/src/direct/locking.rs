@@ -2,7 +2,7 @@
 //! beyond it stay free for others.
 
 use super::access::AccessPath;
-use super::cursor::Reader;
+use super::cursor::{MAX_PAGE_ROWS, Reader};
 use super::query::{DirectQuery, RowLock, decode_wanted, matches};
 use super::rivals::{Chosen, Paths, Wanted};
 use super::scalar::Scalar;
@@ -95,23 +95,35 @@ impl Locking<'_> {
         let mut found = self.sorted(&paths).await?;
         found.retain(|(key, _)| !first.tried.contains(key));
         let (enough, mut rows) = (query.rows_needed(done, ctx, params)?, first.rows);
-        for (number, (key, _)) in found.iter().enumerate() {
-            match enough {
-                Some(enough) if rows.len() >= enough => break,
-                Some(_) => {}
-                None => {
-                    let next = found[number..].iter().map(|(key, _)| key.clone());
-                    let next = self.transaction.far_rows(next, self.lock.mode);
-                    self.transaction.lock_ahead(next, self.lock.mode).await?;
-                }
-            }
-            ctx.pace().await?;
-            rows.extend(self.lock_row(key).await?);
-        }
+        let keys = Vec::from_iter(found.into_iter().map(|(key, _)| key));
+        self.lock_rows(&keys, enough.unwrap_or(usize::MAX), &mut rows)
+            .await?;
         query.finish(rows, done, ctx, params)
     }
 
-    /// Locks rows as they come, and reads no more than [`Chosen::patience`] says.
+    /// Adds to `rows` until there are enough. No row is asked for that could lie beyond those.
+    async fn lock_rows(&mut self, keys: &[Key], enough: usize, rows: &mut Vec<Row>) -> Result<()> {
+        // The head of a queue is in the hands of others, and so is the row behind one that was skipped.
+        let mut may_be_free = self.lock.wait != LockWait::SkipLocked;
+        for (number, key) in keys.iter().enumerate() {
+            let wanted = enough.saturating_sub(rows.len()).min(keys.len() - number);
+            if wanted == 0 {
+                break;
+            }
+            if may_be_free && (wanted > 1 || enough == usize::MAX) {
+                let next = keys[number..][..wanted].iter().cloned();
+                let next = self.transaction.far_rows(next, self.lock.mode);
+                self.transaction.lock_ahead(next, self.lock.mode).await?;
+            }
+            self.ctx.pace().await?;
+            let row = self.lock_row(key).await?;
+            may_be_free = row.is_some() || self.lock.wait != LockWait::SkipLocked;
+            rows.extend(row);
+        }
+        Ok(())
+    }
+
+    /// Locks rows as they come, those of other nodes several at a time, and reads no more than [`Chosen::patience`] says.
     async fn first(
         &mut self,
         path: &AccessPath,
@@ -133,9 +145,12 @@ impl Locking<'_> {
                 .skip(path, &mut cursor, self.transaction, ctx, params)
         };
         let (mut search, mut first) = (is_own.then(skip).flatten(), First::default());
+        let mut gathered: Vec<Key> = Vec::new();
+        first.is_all = true;
         while first.rows.len() < enough {
             if patience.is_some_and(|most| cursor.rows_read() > most) {
-                return Ok(first);
+                first.is_all = false;
+                break;
             }
             let next = cursor
                 .next(&mut Reader::Transaction(self.transaction))
@@ -153,11 +168,18 @@ impl Locking<'_> {
                 .stream(&value, path.residual.as_ref(), ctx, params, true)?
                 .is_some()
             {
-                first.rows.extend(self.lock_row(&key).await?);
-                first.tried.extend(patience.map(|_| key));
+                first.tried.extend(patience.map(|_| key.clone()));
+                gathered.push(key);
+                if gathered.len() >= MAX_PAGE_ROWS.min(enough - first.rows.len())
+                    || query.waits
+                    || !self.transaction.is_far(&gathered[0], self.lock.mode)
+                {
+                    self.lock_rows(&gathered, enough, &mut first.rows).await?;
+                    gathered.clear();
+                }
             }
         }
-        first.is_all = true;
+        self.lock_rows(&gathered, enough, &mut first.rows).await?;
         Ok(first)
     }
 

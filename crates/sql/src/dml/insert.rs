@@ -1,5 +1,6 @@
 //! INSERT.
 
+mod ahead;
 mod conflict;
 mod serial;
 mod series;
@@ -9,7 +10,6 @@ mod xmax;
 use super::PreparedSet;
 use super::images::Changed;
 use super::prepared::{Assigned, Prepared, assigned, remaining_cast, type_mismatch};
-use super::returning::Returning;
 use super::writer::Writer;
 use super::{
     DmlPlan, DmlResult, Work, adopt, defaulted, is_default, target_column, target_factor,
@@ -61,6 +61,8 @@ pub struct Insert {
     /// See [`Insert::serial_column`].
     serial: Option<usize>,
     conflict: Option<Conflict>,
+    /// Others than triggers.
+    calls_routines: bool,
 }
 
 impl Insert {
@@ -249,6 +251,7 @@ pub fn plan(
         columns,
         missing,
         serial: None,
+        calls_routines: (planner.surrounding.calls).is_none_or(|it| it.lock().in_expressions),
         conflict,
     };
     if overriding != Overriding::User {
@@ -543,9 +546,7 @@ impl Insert {
         runtime: &Runtime,
         params: &[Datum],
     ) -> Result<DmlResult> {
-        // `RETURNING currval(…)` is about the row before it, and routines see the rows before theirs.
-        let is_one_by_one = writer.ctx.queue.is_some()
-            || plan.returned.as_ref().is_some_and(Returning::is_volatile);
+        let is_one_by_one = self.is_one_by_one(plan, writer);
         if plan.target.table.is_by_row() {
             writer.note_defaults(&plan.target, |position| self.is_defaulted(position));
         }
@@ -650,10 +651,22 @@ impl Insert {
             let _loan = ctx.lend(writer.txn);
             row[*position] = plan.target.default_value(*position, ctx).await?;
         }
-        if !writer
-            .before_row(&plan.target, None, Some(&mut row))
-            .await?
-        {
+        let tried = match written.waiting.is_empty() {
+            true => None,
+            false => writer.try_before_insert(&plan.target, &mut row),
+        };
+        let is_wanted = match tried {
+            Some(is_wanted) => is_wanted,
+            None => {
+                if !written.waiting.is_empty() {
+                    Box::pin(self.write_waiting(plan, writer, runtime, params, written)).await?;
+                }
+                writer
+                    .before_row(&plan.target, None, Some(&mut row))
+                    .await?
+            }
+        };
+        if !is_wanted {
             return Ok(());
         }
         if plan.target.is_view {

@@ -7,6 +7,7 @@
 //! In the join the target's columns have names that no statement writes, since WHEN NOT MATCHED sees only the source. Rows
 //! that change before they are locked make the query run again, as for any change by a join.
 
+mod ahead;
 mod returning;
 
 use super::PreparedSet;
@@ -18,6 +19,7 @@ use super::permission::target_item;
 use super::returning::select;
 use super::updatable::{BASE, columns, quoted};
 use super::writer::Writer;
+use super::writer::ahead::ROWS_AHEAD;
 use super::{DmlPlan, DmlResult, Work, adopt, change, highest_parameter, is_default};
 use crate::access::{Privileges, policy};
 use crate::catalog::descriptor::Table;
@@ -469,9 +471,24 @@ impl Merge {
             mode: LockMode::NoKeyUpdate,
             has_action: Some(&|row| self.action(row).is_some()),
         };
-        let mut rows = search.run(writer, runtime, params).await?.into_items();
+        let mut pages = search.run(writer, runtime, params).await?;
         let mut result = DmlResult::default();
-        while let Some((key, mut row)) = rows.next().transpose()? {
+        let (mut page, mut taken) = (Vec::new().into_iter(), 0usize);
+        loop {
+            if page.len() == 0 {
+                page = pages.pop_page()?.into_iter();
+                taken = 0;
+            }
+            if taken.is_multiple_of(ROWS_AHEAD)
+                && page.len() > 1
+                && writer.should_look_ahead(&plan.target)
+            {
+                Box::pin(self.lock_ahead(&plan.target, writer, page.as_slice(), params)).await?;
+            }
+            let Some((key, mut row)) = page.next() else {
+                break;
+            };
+            taken += 1;
             writer.ctx.pace().await?;
             let Some(action) = self.action(&row) else {
                 continue;

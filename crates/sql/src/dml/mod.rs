@@ -484,16 +484,9 @@ impl TableWriter {
             result.affected = inserted?.len() as u64;
             self.load_keys = writer.load_keys;
         } else {
-            for (number, mut row) in rows.into_iter().enumerate() {
-                self.row_in_turn = Some(as_given(number));
-                if writer
-                    .before_row(&self.target, None, Some(&mut row))
-                    .await?
-                {
-                    writer.insert(&self.target, row).await?;
-                    result.affected += 1;
-                }
-            }
+            let inserted = writer.insert_firing(&self.target, rows).await;
+            self.row_in_turn = writer.failed_row.map(as_given);
+            result.affected = inserted?;
         }
         self.row_in_turn = None;
         if writer.fires_after_rows()? {

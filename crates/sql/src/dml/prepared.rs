@@ -133,6 +133,15 @@ pub struct Outgoing {
 }
 
 impl Outgoing {
+    /// Whether the key's values tell where the parent is stored.
+    pub fn is_by_primary_key(&self) -> bool {
+        let path = &self.path;
+        self.partitions.is_none()
+            && path.access == Access::Primary
+            && path.is_point()
+            && !path.codec.is_scattered(path.access)
+    }
+
     /// [`AccessPath::primary_point`], unless the parent is partitioned.
     pub fn primary_point(
         &self,

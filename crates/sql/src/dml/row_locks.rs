@@ -228,6 +228,7 @@ impl TracedQuery {
             asked: None,
             groups: Groups::default(),
             locked: VecDeque::new(),
+            was_last_given: false,
             seen: wanted.map(|_| BTreeSet::new()),
             run: Run {
                 query: Arc::clone(self),
@@ -264,6 +265,8 @@ pub struct TracedRows {
     groups: Groups,
     /// Rows that are ready to be given.
     locked: VecDeque<Row>,
+    /// Behind a row that was skipped, as at the head of a queue, the next one is likely to be.
+    was_last_given: bool,
     run: Run,
     skip: usize,
     left: Option<usize>,
@@ -298,10 +301,11 @@ impl TracedRows {
                 break;
             };
             self.run.ctx.pace().await?;
-            if self.left.is_none() && !self.run.later {
+            let ahead = self.rows_ahead();
+            if ahead > 1 {
                 for source in &self.run.query.sources {
                     if let Some((mode, _)) = source.lock {
-                        let next = std::iter::once(&row).chain(self.found.ready());
+                        let next = std::iter::once(&row).chain(self.found.ready()).take(ahead);
                         let next = next.filter_map(|row| source.identity.key(row));
                         let next = txn.far_rows(next, mode);
                         txn.lock_ahead(next, mode).await?;
@@ -310,8 +314,23 @@ impl TracedRows {
             }
             let (run, locked) = (&self.run, &mut self.locked);
             self.groups.lock(run, txn, runtime, row, locked).await?;
+            self.was_last_given = !self.locked.is_empty();
         }
         Ok(None)
+    }
+
+    /// How many of the next rows may be locked together: none that could lie beyond the LIMIT.
+    fn rows_ahead(&self) -> usize {
+        let query = &self.run.query;
+        let locks = query.sources.iter().filter(|it| it.lock.is_some());
+        match self.left {
+            _ if self.run.later => 0,
+            None => usize::MAX,
+            Some(left) if self.was_last_given && query.is_of_tables && locks.count() == 1 => {
+                left.saturating_add(self.skip)
+            }
+            Some(_) => 0,
+        }
     }
 
     /// Runs the query, for its first `rows` if the row executor takes it.

@@ -13,7 +13,7 @@ use datafusion::common::DFSchema;
 use smallvec::SmallVec;
 use std::sync::Arc;
 use syntax::procedural::{Header, Program};
-use types::routine::{Event, Timing, Volatility};
+use types::routine::{Event, Timing};
 use types::{CompositeType, Datum, Error, Result, Row, SqlState, SqlType};
 
 pub struct PreparedTrigger {
@@ -81,7 +81,7 @@ impl PreparedTrigger {
             }
         };
         if let Some(calls) = planner.surrounding.calls {
-            calls.lock().add(Volatility::Volatile);
+            calls.lock().needs_session = true;
         }
         let when = trigger
             .condition()?

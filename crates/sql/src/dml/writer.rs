@@ -18,6 +18,7 @@ mod excluding;
 mod firing;
 mod inserting;
 mod load_keys;
+mod lookups;
 mod parents;
 mod partitions;
 mod pending;
@@ -73,6 +74,8 @@ pub struct Writer<'a> {
     pending: VecDeque<Pending>,
     earlier: Backlog<Pending>,
     in_turn: VecDeque<Pending>,
+    /// For the first of those in turn.
+    lookups: Option<lookups::Lookups>,
     /// During a batch of COPY: the checks of rows whose parents a later batch may bring.
     pub(super) orphans: Option<Backlog<Pending>>,
     /// Calls of AFTER triggers that are made one by one, because a series was too short.
@@ -136,6 +139,7 @@ impl<'a> Writer<'a> {
             pending: VecDeque::new(),
             earlier: Backlog::default(),
             in_turn: VecDeque::new(),
+            lookups: None,
             orphans: None,
             calls_before_series: 0,
             deferred: Backlog::default(),

@@ -74,6 +74,8 @@ pub enum Evaluation {
 pub struct PlannedCalls {
     /// The session has to answer calls while the statement runs.
     pub needs_session: bool,
+    /// Not all of them are calls of triggers.
+    pub in_expressions: bool,
     /// Routines read at the statement's snapshot, which therefore has to be one of all tables.
     pub shares_snapshot: bool,
     /// The plan has stand-ins for the values of parameters. It describes the statement, and each execution needs one of its own.
@@ -95,6 +97,7 @@ pub type WrittenOperator = (Option<ast::Expr>, ast::BinaryOperator, ast::Expr);
 impl PlannedCalls {
     pub fn add(&mut self, volatility: Volatility) {
         self.needs_session = true;
+        self.in_expressions = true;
         self.shares_snapshot |= volatility != Volatility::Volatile;
     }
 }

@@ -35,8 +35,9 @@ const MANY_SCANS: usize = 8;
 const SHORT_WORK: f64 = 2000.0;
 /// What DataFusion is taken to need for a recursion: it plans and reads anew for each round.
 const RECURSION_WORK: f64 = 2_000_000.0;
-/// Each exchange repeats the work before it.
+/// Each exchange repeats the work before it. More are made only until they have cost so much work, as by a recursion along a chain of rows.
 const MAX_EXCHANGES: usize = 100;
+const CHAIN_DETOUR: f64 = 1_000_000.0;
 /// Work from which it pays that replicas catch up. Beside writers that takes about as long as a commit.
 const CATCH_UP_WORK: f64 = 3000.0;
 /// The detour of an execution is usually up to so many times its work. A longer one shows that more is at stake than was expected.
@@ -479,7 +480,7 @@ impl Kept {
         };
         let mut draws = Draws::default();
         let mut catch_up_from = CATCH_UP_WORK;
-        while reads.exchanges <= MAX_EXCHANGES {
+        while reads.exchanges <= MAX_EXCHANGES || reads.detour < CHAIN_DETOUR {
             let at_stake = expected.max(reads.detour / USUAL_DETOUR);
             if at_stake >= catch_up_from {
                 catch_up_from = 2.0 * at_stake;

@@ -22,11 +22,15 @@ use bytes::Bytes;
 use sharding::ShardId;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use tokio::sync::Semaphore;
 use types::env::{BoxFuture, CallError, Clock, Transport};
 use types::{Error, MaybeReady, SqlState, StoreId, Timestamp};
 
 /// Bytes of a release that may go ahead of other messages.
 const AHEAD_BYTES: usize = 4 << 10;
+/// Reads of all sessions that are under way to one peer: half of the calls that a connection takes. More wait for their turn, so that
+/// neither they nor locks and commits are turned away.
+const READS_AT_ONCE: usize = 2048;
 
 /// See the module. One per peer.
 ///
@@ -45,6 +49,7 @@ struct Link {
     transport: Arc<dyn Transport>,
     to: StoreId,
     node: Arc<NodeClock>,
+    reads: Semaphore,
 }
 
 impl RemoteShards {
@@ -60,6 +65,7 @@ impl RemoteShards {
                 transport,
                 to,
                 node,
+                reads: Semaphore::new(READS_AT_ONCE),
             }),
             clock,
             calls: AtomicU64::new(1),
@@ -70,6 +76,20 @@ impl RemoteShards {
     /// `take`: the kind of response that answers this kind of request.
     fn ask<T: 'static>(&self, request: &Request, take: fn(Response) -> Option<T>) -> Answer<T> {
         self.ask_in_place(request, take, None)
+    }
+
+    /// The same for a request of which one statement makes many at a time. It takes no turn before it is awaited.
+    fn read<T: 'static>(&self, request: Request, take: fn(Response) -> Option<T>) -> Answer<T> {
+        let link = Arc::clone(&self.link);
+        MaybeReady::pending(async move {
+            // Awaiting a free turn would count towards the task's next pause.
+            let _turn = match link.reads.try_acquire() {
+                Ok(turn) => turn,
+                Err(_) => link.reads.acquire().await.expect("it is never closed"),
+            };
+            let call = link.call(link.node.now(), &request)?;
+            link.take(call.await?, take)
+        })
     }
 
     fn ask_in_place<T: 'static>(
@@ -242,13 +262,10 @@ impl ShardServer for RemoteShards {
 
     fn get(&self, shard: ShardId, key: &[u8], at: Timestamp) -> Answer<Option<(Value, Timestamp)>> {
         let key = Key::copy_from_slice(key);
-        self.ask(
-            &Request::Get { shard, key, at },
-            |response| match response {
-                Response::Version(version) => Some(version),
-                _ => None,
-            },
-        )
+        self.read(Request::Get { shard, key, at }, |response| match response {
+            Response::Version(version) => Some(version),
+            _ => None,
+        })
     }
 
     fn newest_version(&self, shard: ShardId, key: &[u8]) -> Answer<Option<Timestamp>> {
@@ -302,7 +319,7 @@ impl ShardServer for RemoteShards {
     fn scan(&self, shard: ShardId, request: ScanRequest) -> Answer<ScanPage> {
         let counted = (request.limit > SHORT_ROWS).then(|| self.long_scans.begin(&self.clock));
         let request = Request::Scan { shard, request };
-        let answer = self.ask(&request, |response| match response {
+        let answer = self.read(request, |response| match response {
             Response::Page(page) => Some(page),
             _ => None,
         });

@@ -29,7 +29,7 @@ pub enum LockedRow {
 }
 
 /// Most rows that are locked ahead of their turn.
-const ROWS_AHEAD: usize = 128;
+pub(super) const ROWS_AHEAD: usize = 128;
 /// The latest so many are remembered at least: rows, and the entries of their unique indexes. At most twice as many are, so their
 /// memory is bounded by what a few exchanges carry.
 const ROWS_KNOWN: usize = 4 * ROWS_AHEAD;
@@ -72,7 +72,7 @@ impl KnownRows {
         fits.then(|| known.version.clone())
     }
 
-    fn holds(&self, key: &[u8], lock: LockMode) -> bool {
+    pub(super) fn holds(&self, key: &[u8], lock: LockMode) -> bool {
         self.find(key).is_some_and(|known| known.lock >= Some(lock))
     }
 
@@ -88,14 +88,14 @@ impl KnownRows {
     }
 
     /// Makes room for more, if necessary at the cost of the oldest.
-    fn expect(&mut self, rows: usize) {
+    pub(super) fn expect(&mut self, rows: usize) {
         if self.latest.len() + rows > ROWS_KNOWN {
             std::mem::swap(&mut self.latest, &mut self.earlier);
             self.latest.clear();
         }
     }
 
-    fn add(&mut self, key: Key, lock: Option<LockMode>, version: Version) {
+    pub(super) fn add(&mut self, key: Key, lock: Option<LockMode>, version: Version) {
         self.latest.insert(key, Known { lock, version });
     }
 }
@@ -255,63 +255,6 @@ impl Transaction {
         Ok(())
     }
 
-    /// Whether it takes an exchange with another node to lock and read the row.
-    pub fn is_far(&self, key: &[u8], mode: LockMode) -> bool {
-        self.shared.shards.is_elsewhere(key) && self.is_open(key, mode)
-    }
-
-    fn is_open(&self, key: &[u8], mode: LockMode) -> bool {
-        !self.known.holds(key, mode) && !self.buffer.writes().may_hold(key)
-    }
-
-    /// Of the row that is to be locked now and the next ones, in their order: those that [`Transaction::lock_ahead`] is
-    /// to ask for. None if the first is near, or known.
-    pub fn far_rows(&self, keys: impl IntoIterator<Item = Key>, mode: LockMode) -> Vec<Key> {
-        let mut keys = keys.into_iter().take(ROWS_AHEAD).peekable();
-        match keys.peek() {
-            Some(first) if self.is_far(first, mode) => {
-                keys.filter(|key| self.is_open(key, mode)).collect()
-            }
-            _ => Vec::new(),
-        }
-    }
-
-    /// To be called with [`Transaction::far_rows`] before each [`Transaction::lock_and_get`] by who locks many rows. Those
-    /// are locked and read at once that need not be waited for. Not for statements that may end before they have
-    /// locked all of them.
-    pub async fn lock_ahead(&mut self, keys: Vec<Key>, mode: LockMode) -> Result<()> {
-        if keys.is_empty() {
-            return Ok(());
-        }
-        let new = keys.iter().filter(|key| !self.locks.contains_key(*key));
-        let bytes = new.map(|key| key.len() + NOTE_BYTES).sum();
-        self.pay_notes(bytes)?;
-        self.asked_for_locks = true;
-        let asked = self.shared.shards.lock_rows(self.id, &keys, mode);
-        // If this future is dropped, the locks may be granted all the same.
-        for key in &keys {
-            let held = self.locks.get(key).copied().flatten();
-            self.note_lock(key, held);
-        }
-        let Some(answer) = asked else {
-            return Ok(());
-        };
-        let rows = answer.await?;
-        self.known.expect(rows.len());
-        for (key, version) in keys.into_iter().zip(rows) {
-            if !self.holds(&key, mode) {
-                self.note_lock(&key, Some(mode));
-            }
-            self.known.add(key, Some(mode), version);
-        }
-        Ok(())
-    }
-
-    /// What [`Transaction::lock_ahead`] has found under a key that it has locked in `mode` or stronger. `None`: it has not.
-    pub fn found_ahead(&self, key: &[u8], mode: LockMode) -> Option<Option<Value>> {
-        Some(self.known.get(key, Some(mode))?.value)
-    }
-
     /// Whether any lock of the key was asked for.
     pub fn has_asked(&self, key: &[u8]) -> bool {
         self.locks.contains_key(key)
@@ -384,6 +327,14 @@ impl Transaction {
             Ok(own) => own,
             Err(error) => return MaybeReady::ready(Err(error)),
         };
+        // Whoever has written a row has such a lock, also if it was not noted.
+        if mode <= LockMode::NoKeyUpdate
+            && let Some(own) = &own
+            && types::key::is_row_lock(key)
+            && self.shared.shards.is_elsewhere(key)
+        {
+            return MaybeReady::ready(Ok(LockedRow::Unchanged(own.clone())));
+        }
         // While the lock is held nobody else writes the row, but a rollback to a savepoint can
         // release it, and `KeyShare` lets others change what is not the key.
         if own.is_none()

@@ -1,17 +1,20 @@
 //! The unique keys that a change of many rows will lock: see [`crate::dml::writer::ahead`].
 
 use super::{Change, SetValue};
-use crate::context::StatementContext;
-use crate::direct::convert;
+use crate::context::{ReadView, StatementContext};
+use crate::direct::{AccessPath, convert};
 use crate::dml::prepared::Prepared;
 use crate::dml::writer::Writer;
 use crate::dml::writer::ahead::{ROWS_AHEAD, unique_accesses};
 use crate::table_codec::Access;
-use txn::kv::Key;
+use futures::future::try_join_all;
+use std::sync::Arc;
+use txn::Remembered;
+use txn::kv::{Key, LockMode};
 use types::{Datum, Result, Row};
 
 impl Change {
-    /// For the next rows, each with what its query has found, as far as they have come with their locks.
+    /// For the next rows, each with what its query has found, as far as they can be locked.
     pub(super) async fn lock_keys_ahead<'r>(
         &self,
         target: &Prepared,
@@ -19,19 +22,19 @@ impl Change {
         next: impl Iterator<Item = (&'r Key, &'r [Datum])>,
         params: &[Datum],
     ) -> Result<()> {
-        if !writer.can_look_ahead(target) || !self.may_change_keys(target) {
+        if !self.may_change_keys(target) || !writer.should_look_ahead(target) {
             return Ok(());
         }
-        let change = |(key, joined): (&Key, &[Datum])| {
-            let value = writer.txn.found_ahead(key, self.first_mode())??;
-            let old = target.stored_row(key, &value).ok()?;
-            let new = match self.sets.is_empty() {
-                true => None,
-                false => Some(self.foreseen(target, &old, joined, params, writer.ctx)?),
-            };
-            Some((key.clone(), (Some(old), new)))
-        };
-        let (rows, changes): (Vec<_>, Vec<_>) = next.take(ROWS_AHEAD).map_while(change).unzip();
+        let next = Vec::from_iter(next.take(ROWS_AHEAD));
+        let rows = Vec::from_iter(next.iter().map(|(key, _)| Key::clone(key)));
+        writer
+            .txn
+            .lock_ahead(rows.clone(), self.first_mode())
+            .await?;
+        let changes =
+            Vec::from_iter(next.into_iter().map_while(|(key, joined)| {
+                self.foreseen_change(target, writer, key, joined, params)
+            }));
         if !writer.lock_changes_ahead(target, &changes).await? {
             return Ok(());
         }
@@ -40,8 +43,54 @@ impl Change {
             matches!(change, (Some(old), Some(new)) if !target.has_same_key(old, new))
         });
         let rekeyed: Vec<Key> = rekeyed.map(|(key, _)| key).collect();
-        let rekeyed = writer.txn.far_rows(rekeyed, self.mode);
         writer.txn.lock_ahead(rekeyed, self.mode).await
+    }
+
+    /// For executions with these parameters, of one row each: the statement's view, with those rows at hand. Rows that another part of
+    /// the statement has locked are asked for as they are now, too.
+    pub(super) async fn read_points_ahead(
+        &self,
+        target: &Prepared,
+        writer: &mut Writer<'_>,
+        path: &AccessPath,
+        all: &[Row],
+    ) -> Result<ReadView> {
+        let mut view = writer.ctx.view.clone();
+        if all.len() > 1 && writer.should_look_ahead(target) {
+            view.shards = Arc::new(Remembered::new(view.shards));
+            let keys = all
+                .iter()
+                .filter_map(|params| path.point_ahead(params, writer.ctx));
+            let mut keys = Vec::from_iter(keys.map(Key::from));
+            let reads = Vec::from_iter(keys.iter().map(|key| view.get(key)));
+            try_join_all(reads).await?;
+            keys.retain(|key| writer.txn.holds(key, LockMode::NoKeyUpdate));
+            writer.txn.lock_ahead(keys, self.first_mode()).await?;
+        }
+        Ok(view)
+    }
+
+    /// How a row is locked that a cursor or a MERGE has found.
+    pub(in crate::dml) fn mode(&self) -> LockMode {
+        self.mode
+    }
+
+    /// A row that was locked ahead, as it is and as it will be.
+    pub(in crate::dml) fn foreseen_change(
+        &self,
+        target: &Prepared,
+        writer: &Writer<'_>,
+        key: &Key,
+        joined: &[Datum],
+        params: &[Datum],
+    ) -> Option<(Option<Row>, Option<Row>)> {
+        let value = writer.txn.found_ahead(key, self.first_mode())??;
+        let old = target.stored_row(key, &value).ok()?;
+        let new = match self.sets.is_empty() {
+            true => None,
+            false => Some(self.foreseen(target, &old, joined, params, writer.ctx)?),
+        };
+        Some((Some(old), new))
     }
 
     fn may_change_keys(&self, target: &Prepared) -> bool {

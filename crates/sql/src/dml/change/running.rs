@@ -38,17 +38,40 @@ impl Change {
         match &self.find {
             Find::Direct { path, wanted } => {
                 let Some(each) = &self.each else {
-                    self.run_direct(plan, writer, runtime, path, wanted, params, &mut result)
-                        .await?;
+                    let view = &writer.ctx.view;
+                    self.run_direct(
+                        plan,
+                        writer,
+                        runtime,
+                        view,
+                        path,
+                        wanted,
+                        params,
+                        &mut result,
+                    )
+                    .await?;
                     return Ok(result);
                 };
                 let parts = writer.ctx.parts.as_ref();
                 let rows = parts.and_then(|parts| parts.returned(each.slot()));
                 let rows = rows.ok_or_else(|| Error::internal("a part has not run"))?;
-                for row in rows.iter() {
-                    let params = each.parameters(params, row);
-                    self.run_direct(plan, writer, runtime, path, wanted, &params, &mut result)
+                for rows in rows.chunks(ROWS_AHEAD) {
+                    let all = Vec::from_iter(rows.iter().map(|row| each.parameters(params, row)));
+                    let view =
+                        Box::pin(self.read_points_ahead(&plan.target, writer, path, &all)).await?;
+                    for params in &all {
+                        self.run_direct(
+                            plan,
+                            writer,
+                            runtime,
+                            &view,
+                            path,
+                            wanted,
+                            params,
+                            &mut result,
+                        )
                         .await?;
+                    }
                 }
             }
             Find::View(query) => {
@@ -118,6 +141,7 @@ impl Change {
         plan: &DmlPlan,
         writer: &mut Writer<'_>,
         runtime: &Runtime,
+        view: &ReadView,
         path: &AccessPath,
         wanted: &[usize],
         params: &[Datum],
@@ -176,7 +200,9 @@ impl Change {
         }
         let may_look_again = ctx.parts.as_ref().is_none_or(|it| it.has_one_reader);
         for pass in 0..=MAX_RESTARTS {
-            let found = self.run_pass(plan, writer, runtime, &paths, wanted, params, result, pass);
+            let found = self.run_pass(
+                plan, writer, runtime, view, &paths, wanted, params, result, pass,
+            );
             // A row that has gone may only have got another primary key: the newest snapshot tells.
             let is_gone = found.await?;
             if !is_gone || !may_look_again || !writer.txn.restart_statement().await? {
@@ -194,6 +220,7 @@ impl Change {
         plan: &DmlPlan,
         writer: &mut Writer<'_>,
         runtime: &Runtime,
+        view: &ReadView,
         paths: &Paths<'_>,
         wanted: &[usize],
         params: &[Datum],
@@ -214,10 +241,7 @@ impl Change {
             false => writer.txn.read_timestamp()?,
         };
         // What other parts have written is not seen.
-        let mut view = ctx.parts.as_ref().map(|_| ReadView {
-            at,
-            ..ctx.view.clone()
-        });
+        let mut view = ctx.parts.as_ref().map(|_| ReadView { at, ..view.clone() });
         loop {
             let mut reader = match &view {
                 Some(view) => Reader::View(view),

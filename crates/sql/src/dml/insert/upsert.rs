@@ -22,9 +22,9 @@ impl Conflict {
         let is_plain = |(_, value): &(usize, Replacement)| matches!(value, Replacement::Value(it) if !it.scalar().is_volatile());
         plan.guard.is_none()
             && writer.can_look_ahead(&plan.target)
-            && writer.txn.isolation() == Isolation::ReadCommitted
             && match &self.action {
-                Action::Nothing => true,
+                // At other levels a key that the row never comes to could fail it.
+                Action::Nothing => writer.txn.isolation() == Isolation::ReadCommitted,
                 Action::Update { sets, .. } => {
                     self.arbiters.len() == 1 && sets.iter().all(is_plain)
                 }
@@ -109,22 +109,14 @@ impl Conflict {
         rows: &mut Vec<Row>,
         params: &[Datum],
     ) -> Result<Vec<Key>> {
-        let is_far = |row: &Row| {
-            let mut keys = (self.accesses()).filter_map(|it| writer.unique_key(target, it, row));
-            keys.any(|key| writer.txn.is_far(&key, LockMode::Exclusive))
-        };
-        // What is wrong with a row is said when its turn comes.
-        let completed = |row: &Row| {
-            let mut row = row.clone();
-            target.complete(&mut row, writer.ctx).ok().map(|()| row)
-        };
-        let samples = [rows.first(), rows.last()].into_iter().flatten();
-        if !samples.filter_map(completed).any(|row| is_far(&row)) {
+        if !writer.should_look_ahead(target) {
             return Ok(Vec::new());
         }
-        let Some(proposed) = rows.iter().map(completed).collect::<Option<Vec<Row>>>() else {
+        // What is wrong with a row is said when its turn comes.
+        let proposed = writer.foresee_inserts(target, rows).await?;
+        if proposed.len() < rows.len() {
             return Ok(Vec::new());
-        };
+        }
         let before = writer.txn.locks_asked();
         let free = match self.updates() {
             true => (self.try_updates(target, writer, proposed, params).await?).then(Vec::new),
@@ -206,7 +198,7 @@ impl Conflict {
             meeting.push(row);
             met.push(match access {
                 Access::Primary => key,
-                Access::Secondary(_) => target.codec.row_key_of_suffix(&value).into(),
+                Access::Secondary(_) => target.codec.row_key_of_entry(&key, &value).into(),
             });
         }
         let Some(stored) = writer.try_keys(&met, *mode).await? else {

@@ -1,5 +1,6 @@
 //! A foreign key as the row that is referred to sees it: what becomes of its children when it goes or gets another key.
 
+use super::ahead::ROWS_AHEAD;
 use super::{Writer, found, regions, same_values, values_at};
 use crate::access::Actor;
 use crate::catalog::descriptor::ReferentialAction;
@@ -133,12 +134,12 @@ impl Writer<'_> {
         let values = &values[..];
         let rival = path.exact_rival(values, self.ctx);
         let path = rival.as_ref().unwrap_or(path);
-        let newest = match self.txn.isolation() {
-            // The statement's end has taken a new snapshot.
-            Isolation::ReadCommitted => None,
-            Isolation::RepeatableRead | Isolation::Serializable => {
+        let newest = match self.view_of_lookups()? {
+            // At READ COMMITTED the statement's end has taken a new snapshot.
+            None if self.txn.isolation() != Isolation::ReadCommitted => {
                 Some(self.newest_view(&incoming.child).await?)
             }
+            view => view,
         };
         let mut reader = match &newest {
             Some(view) => Reader::View(view),
@@ -199,7 +200,9 @@ impl Writer<'_> {
         }
         for (number, key) in keys.iter().cloned().enumerate() {
             self.ctx.pace().await?;
-            let next = self.txn.far_rows(keys[number..].iter().cloned(), mode);
+            let next = self
+                .txn
+                .far_rows(self.with_later_rows(&keys[number..]), mode);
             self.txn.lock_ahead(next, mode).await?;
             let policy = self.ctx.wait_policy();
             let locked = self.txn.lock_row(&key, mode, policy).await?;
@@ -214,6 +217,11 @@ impl Writer<'_> {
             };
             let old = child.codec.decode_whole_row(&value)?;
             if deletes {
+                if self.has_far_entries(child, &old) {
+                    let next =
+                        Vec::from_iter(self.with_later_rows(&keys[number..]).take(ROWS_AHEAD));
+                    Box::pin(self.lock_deletes_ahead(child, next)).await?;
+                }
                 if self.before_row(child, Some((&key, &old)), None).await? {
                     self.delete(child, &key, &old).await?;
                 }

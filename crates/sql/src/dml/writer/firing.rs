@@ -220,14 +220,8 @@ impl Writer<'_> {
                 _ => {}
             }
         }
-        if let (Some(new), [Datum::Record(record), _]) = (new, rows) {
-            for (position, value) in prepared
-                .shown
-                .iter()
-                .zip(Arc::unwrap_or_clone(record).values)
-            {
-                new[*position] = value;
-            }
+        if let Some(new) = new {
+            take_new(prepared, rows, new);
             // The row was locked for what the statement itself sets.
             if let Some((key, old)) = old
                 && !prepared.has_same_key(old, new)
@@ -240,6 +234,30 @@ impl Writer<'_> {
             }
         }
         Ok(true)
+    }
+
+    /// [`Writer::before_row`] of a new row, if trials tell: those read no table, so earlier rows need not be written yet. `None`:
+    /// nothing is done.
+    pub fn try_before_insert(&mut self, prepared: &Prepared, new: &mut Row) -> Option<bool> {
+        if prepared.routing.as_ref().is_some_and(|it| it.has_triggers) {
+            return None;
+        }
+        let triggers = self.row_triggers(prepared, Event::Insert, false);
+        if triggers.is_empty() {
+            return Some(true);
+        }
+        if prepared.table.has_xmin() {
+            return None;
+        }
+        let mut rows = records(prepared, None, Some(&*new));
+        for (_, trigger) in triggers {
+            rows[0] = trigger.tried(Event::Insert, &rows, self.ctx)?;
+            if rows[0].is_null() {
+                return Some(false);
+            }
+        }
+        take_new(prepared, rows, new);
+        Some(true)
     }
 
     /// `None`: its WHEN does not hold. Else it has taken NEW.
@@ -483,4 +501,14 @@ fn records(prepared: &Prepared, old: Option<&Row>, new: Option<&Row>) -> Trigger
         )
     };
     [new, old].map(|row| row.map_or(Datum::Null, record))
+}
+
+/// The reverse of [`records`], for NEW.
+fn take_new(prepared: &Prepared, rows: TriggerRows, new: &mut Row) {
+    if let [Datum::Record(record), _] = rows {
+        let values = Arc::unwrap_or_clone(record).values;
+        for (position, value) in prepared.shown.iter().zip(values) {
+            new[*position] = value;
+        }
+    }
 }

@@ -129,15 +129,39 @@ impl Writer<'_> {
                 }
             } else if number.is_multiple_of(ROWS_AHEAD)
                 && rows.len() > 1
-                && prepared.routing.is_none()
+                && self.is_far(&prepared.table)
             {
-                self.lock_inserts_ahead(prepared, &rows[number..]).await?;
+                Box::pin(self.lock_inserts_ahead(prepared, &rows[number..])).await?;
             }
             let row = std::mem::take(&mut rows[number]);
             let inserted = self.insert(prepared, row).await;
             rows[number] = inserted.inspect_err(|_| self.failed_row = Some(number))?.1;
         }
         Ok(rows)
+    }
+
+    /// The same with their BEFORE triggers. Returns how many those have let through.
+    pub async fn insert_firing(&mut self, prepared: &Prepared, rows: Vec<Row>) -> Result<u64> {
+        let gathers = self.should_look_ahead(prepared);
+        let (mut rows, mut count) = (rows.into_iter().enumerate().peekable(), 0);
+        while let Some((first, mut row)) = rows.next() {
+            let fired = self.before_row(prepared, None, Some(&mut row)).await;
+            if !fired.inspect_err(|_| self.failed_row = Some(first))? {
+                continue;
+            }
+            let mut run = vec![row];
+            while gathers
+                && let Some((_, next)) = rows.peek_mut()
+                && run.len() < ROWS_AHEAD
+                && self.try_before_insert(prepared, next) == Some(true)
+            {
+                run.extend(rows.next().map(|(_, row)| row));
+            }
+            count += run.len() as u64;
+            let inserted = self.insert_all(prepared, run).await;
+            inserted.inspect_err(|_| self.failed_row = self.failed_row.map(|it| first + it))?;
+        }
+        Ok(count)
     }
 
     /// Inserts all rows at once if nothing is in the way of any. Else, or if there is anything wrong

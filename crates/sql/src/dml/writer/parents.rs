@@ -87,7 +87,10 @@ impl Writer<'_> {
                 }
                 None => false,
             },
-            None => self.lock_referenced(outgoing, &wanted).await?,
+            None => match Box::pin(self.parent_looked_up(outgoing, &wanted)).await? {
+                Some(parent) => self.keep_parent(&parent).await?,
+                None => self.lock_referenced(outgoing, &wanted).await?,
+            },
         };
         if present {
             return Ok(());
@@ -149,6 +152,7 @@ impl Writer<'_> {
         if locked != LockedRow::Skipped {
             return Ok(found(locked).is_some());
         }
+        self.see_newest().await?;
         if self.txn.get(key).await?.is_none() {
             return Ok(false);
         }

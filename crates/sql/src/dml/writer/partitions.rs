@@ -11,6 +11,7 @@
 use super::Writer;
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{ObjectId, Table};
+use crate::direct::AccessPath;
 use crate::dml::prepared::{Outgoing, Prepared};
 use crate::dml::routing::{Leaf, Routing};
 use crate::dml::violations;
@@ -242,21 +243,31 @@ impl<'a> Writer<'a> {
         outgoing: &Outgoing,
         values: &[Datum],
     ) -> Result<bool> {
+        match self.path_to_parent(outgoing, values)? {
+            Some(path) => self.lock_match(path, values).await,
+            None => Ok(false),
+        }
+    }
+
+    /// `None`: no partition can have such a row.
+    pub(super) fn path_to_parent<'o>(
+        &self,
+        outgoing: &'o Outgoing,
+        values: &[Datum],
+    ) -> Result<Option<&'o AccessPath>> {
         let Some((routing, paths)) = &outgoing.partitions else {
-            return self.lock_match(&outgoing.path, values).await;
+            return Ok(Some(&outgoing.path));
         };
         let mut row = vec![Datum::Null; outgoing.parent.columns.len()];
         for (position, value) in outgoing.key.referenced_columns.iter().zip(values) {
             let sql_type = &outgoing.parent.columns[*position].sql_type;
             // An integer that the referenced type cannot hold is not there.
             let Some(value) = crate::ddl::as_key_type(value, sql_type) else {
-                return Ok(false);
+                return Ok(None);
             };
             row[*position] = value;
         }
-        match routing.route(&row, self.ctx)? {
-            Ok(leaf) => self.lock_match(&paths[&leaf.table.oid], values).await,
-            Err(_) => Ok(false),
-        }
+        let leaf = routing.route(&row, self.ctx)?.ok();
+        Ok(leaf.map(|leaf| &paths[&leaf.table.oid]))
     }
 }

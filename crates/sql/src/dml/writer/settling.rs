@@ -5,7 +5,7 @@
 //!                           ▲                                                            │
 //!                           └───────────── actions of foreign keys ──────────────────────┘
 //! ```
-//! The order is kept. Each turn has a snapshot that is newer than the locks of the rows that it is about.
+//! The order is kept. Each turn that searches has a snapshot that is newer than the locks of the rows that it is about.
 
 use super::firing::{SERIES_LEAST, SERIES_MOST};
 use super::{Begun, Pending, Writer};
@@ -87,8 +87,12 @@ impl Writer<'_> {
     pub async fn finish(&mut self) -> Result<()> {
         while !(self.pending.is_empty() && self.earlier.is_empty()) {
             self.begin_turn().await?;
+            let mut beyond_lookups = usize::MAX;
             while let Some(pending) = self.in_turn.pop_front() {
                 self.ctx.pace().await?;
+                if (1..beyond_lookups).contains(&self.in_turn.len()) && self.searches(&pending) {
+                    beyond_lookups = Box::pin(self.look_up_ahead(&pending)).await?;
+                }
                 if self.is_deferred(&pending)? {
                     self.deferred.push(pending, self.txn)?;
                 } else {
@@ -97,6 +101,7 @@ impl Writer<'_> {
                     self.txn.keep_locks();
                 }
             }
+            self.lookups = None;
         }
         Ok(())
     }
@@ -113,7 +118,7 @@ impl Writer<'_> {
         if self.set.has_regions {
             Box::pin(self.settle_near()).await?;
         }
-        if !self.in_turn.iter().all(is_trigger) {
+        if self.in_turn.iter().any(|it| self.searches(it)) {
             self.see_newest().await?;
         }
         // Checks between them would keep the calls from being a series.
@@ -141,7 +146,21 @@ impl Writer<'_> {
         Ok(())
     }
 
-    fn is_deferred(&self, pending: &Pending) -> Result<bool> {
+    /// Whether it looks for rows at a snapshot. A parent that is referred to by its primary key comes with its lock.
+    pub(super) fn searches(&self, pending: &Pending) -> bool {
+        match pending {
+            Pending::Trigger { .. } => false,
+            Pending::Child { table, key, at } => {
+                let is_point = |child: &Arc<Prepared>| child.outgoing[*key].is_by_primary_key();
+                self.set.has_regions
+                    || !self.set.get(*table).is_ok_and(is_point)
+                    || self.txn.has_written(at) != Ok(true)
+            }
+            Pending::Unique { .. } | Pending::Parent { .. } => true,
+        }
+    }
+
+    pub(super) fn is_deferred(&self, pending: &Pending) -> Result<bool> {
         let defers = |key: &ForeignKey| match &self.ctx.constraints {
             Some(modes) => modes.defers(key),
             None => key.initially_deferred,
