@@ -32,32 +32,39 @@ pub(super) fn phrase(config: Config<'_>, text: &str) -> Result<TsQuery> {
 
 /// `websearch_to_tsquery`: words, phrases in quotes, `or`, and `-` for not. No text is an error of syntax.
 pub(super) fn web(config: Config<'_>, mut text: &str) -> Result<TsQuery> {
-    let separates = |c: char| c.is_whitespace() || "!&|()<:".contains(c);
+    let separates = |c: char| c.is_whitespace() || "!&|()<".contains(c);
     let (mut any, mut all) = (TsQuery::Empty, None::<TsQuery>);
     while !text.is_empty() {
+        if let Some(rest) = after_or(text.trim_start_matches(separates))
+            && let Some(done) = all.take()
+        {
+            (any, text) = (any.join(Joint::Or, done)?, rest);
+        }
         let start = text.trim_start_matches(|c| separates(c) || c == '-');
         let negations = text[..text.len() - start.len()].matches('-').count();
         let words;
         (words, text) = match start.strip_prefix('"') {
             Some(quoted) => quoted.split_once('"').unwrap_or((quoted, "")),
-            None => start.split_at(
-                start
-                    .find(|c| separates(c) || c == '"')
-                    .unwrap_or(start.len()),
-            ),
+            None => {
+                // A colon ends a word, and begins the next one.
+                let mut ends = start.match_indices(|c| separates(c) || c == '"' || c == ':');
+                start.split_at(
+                    ends.find(|(at, _)| *at > 0)
+                        .map_or(start.len(), |(at, _)| at),
+                )
+            }
         };
-        if words.eq_ignore_ascii_case("or")
-            && !start.starts_with('"')
-            && !text.is_empty()
-            && let Some(done) = all.take()
-        {
-            any = any.join(Joint::Or, done)?;
-            continue;
-        }
         let operand = (0..negations).try_fold(phrase(config, words)?, |own, _| own.negated())?;
         all = Some(all.unwrap_or_default().join(Joint::And, operand)?);
     }
     any.join(Joint::Or, all.unwrap_or_default())
+}
+
+/// What follows the operator `or`. That is a word if it goes on as one, or if nothing comes after the sign that ends it.
+fn after_or(text: &str) -> Option<&str> {
+    let (word, rest) = text.split_at_checked(2)?;
+    let behind = rest.strip_prefix(|c: char| !c.is_alphanumeric() && c != '-' && c != '_')?;
+    (word.eq_ignore_ascii_case("or") && !behind.trim_start().is_empty()).then_some(rest)
 }
 
 fn phrase_like(config: Config<'_>, text: &str, like: &Term) -> Result<TsQuery> {
