@@ -13,7 +13,7 @@ mod scans;
 mod steps;
 
 use super::cost::{self, Estimate};
-use super::plan::{Node, Operator, Order, Step};
+use super::plan::{Node, Operator, Order, Source, Step};
 use super::planner::Planner;
 use super::relation::{Kind, Relation};
 use super::value::{Conditions, Slot, Test, Value};
@@ -117,6 +117,19 @@ impl Planner<'_> {
         let hashed = (may_keep && !is_narrow())
             .then(|| self.hashed(relation, conditions))
             .flatten();
+        // The size of a WITH query is often a guess. To hash too few rows loses little, to scan too many in each loop much.
+        let is_guess = matches!(
+            relation.kind,
+            Kind::Source(Source::Common(..) | Source::Returned(..), _)
+        );
+        if is_guess
+            && demand.loops * cost::PASS > cost::KEEP
+            && conditions
+                .iter()
+                .any(|it| it.sides(&relation.slots).is_some())
+        {
+            return hashed.or(repeated);
+        }
         demand.cheapest([repeated, hashed])
     }
 
