@@ -1,5 +1,6 @@
 //! The names PostgreSQL gives to output columns that have no alias, and identifiers.
 
+use super::scope::placed_name;
 use sqlparser::ast;
 use syntax::sql_json::Kind;
 
@@ -67,7 +68,11 @@ fn figure(expr: &ast::Expr) -> (Option<String>, u8) {
     let strong = |name: &str| (Some(name.to_string()), 2);
     match expr {
         Expr::Identifier(identifier) => (Some(fold(identifier)), 2),
-        Expr::CompoundIdentifier(parts) => (parts.last().map(fold), 2),
+        Expr::CompoundIdentifier(parts) => match parts.last().and_then(|it| placed_name(&it.value))
+        {
+            Some((_, name)) => strong(name),
+            None => (parts.last().map(fold), 2),
+        },
         Expr::CompoundFieldAccess { root, access_chain } => {
             for access in access_chain.iter().rev() {
                 if let ast::AccessExpr::Dot(Expr::Identifier(identifier)) = access {

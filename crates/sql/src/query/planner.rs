@@ -257,18 +257,22 @@ impl<'a> Planner<'a> {
         let mut binder = Binder::new(self, declared.to_vec());
         let (_, scope) = binder.surrounded(|binder| binder.from(from, None))?;
         let columns = scope.relations.iter().flat_map(|relation| {
-            let columns = relation.columns.iter().filter(|it| match with_hidden {
-                // These are fetched in case that they are named, which is checked apart.
-                true => !binder.permission.refuses(&it.value.expr),
-                false => !it.hidden,
-            });
-            let names = columns.map(|column| column.name.clone());
+            let columns = relation
+                .columns
+                .iter()
+                .enumerate()
+                .filter(|(_, it)| match with_hidden {
+                    // These are fetched in case that they are named, which is checked apart.
+                    true => !binder.permission.refuses(&it.value.expr),
+                    false => !it.hidden,
+                });
+            let names = columns.map(|(place, _)| relation.name_at(place));
             let witness = with_hidden && relation.row.nullable;
             let names = names.chain(witness.then(|| super::WITNESS.into()));
             names.map(move |name| (relation.alias.clone(), name))
         });
         let all: Vec<_> = columns.collect();
-        // What has one name with another cannot be named.
+        // Tables of two schemas may have one name.
         let once = |column: &&(String, String)| all.iter().filter(|c| c == column).count() == 1;
         Ok(all.iter().filter(once).cloned().collect())
     }

@@ -61,6 +61,15 @@ pub(crate) const HIDDEN: &str = "\u{1}hidden ";
 /// Before the alias of a relation that may have no row, and whose columns are found by qualified names only. No client can write it.
 pub(crate) const QUALIFIED: &str = "\u{1}qualified ";
 
+/// Before the place, a blank and the name of a column whose relation has another of that name. No client can write it.
+const PLACED: &str = "\u{1}placed ";
+
+/// The place and the name, if [`Relation::name_at`] has put them together.
+pub(super) fn placed_name(name: &str) -> Option<(usize, &str)> {
+    let (place, name) = name.strip_prefix(PLACED)?.split_once(' ')?;
+    Some((place.parse().ok()?, name))
+}
+
 /// One item of a FROM clause.
 #[derive(Clone, Debug)]
 pub(crate) struct Relation {
@@ -83,6 +92,15 @@ impl Relation {
         match self.source.as_ref().and_then(|it| it.primary_key.as_ref()) {
             Some(key) => key.columns.iter().map(|at| (at + 1) as i16).collect(),
             None => self.catalog_key.to_vec(),
+        }
+    }
+
+    /// What names this column and no other, behind the relation's alias.
+    pub fn name_at(&self, place: usize) -> String {
+        let name = &self.columns[place].name;
+        match self.columns.iter().filter(|it| it.name == *name).count() {
+            1 => name.clone(),
+            _ => format!("{PLACED}{place} {name}"),
         }
     }
 
@@ -269,8 +287,12 @@ impl<'p> Scope<'p> {
     /// `relation.column` for a value, if one of these relations shows it.
     pub fn long_name(&self, value: &Expr) -> Option<ast::Expr> {
         self.relations.iter().find_map(|relation| {
-            let column = relation.shown().find(|it| it.value.expr == *value)?;
-            let path = [&relation.alias, &column.name].map(|it| ast::Ident::with_quote('"', it));
+            let place = relation
+                .columns
+                .iter()
+                .position(|it| !it.hidden && it.value.expr == *value)?;
+            let path = [relation.alias.clone(), relation.name_at(place)]
+                .map(|it| ast::Ident::with_quote('"', it));
             Some(ast::Expr::CompoundIdentifier(path.into()))
         })
     }
@@ -335,6 +357,9 @@ impl<'p> Scope<'p> {
         let mut depth = 0;
         while let Some(scope) = level {
             if let Some(found) = scope.find_relation(schema, relation) {
+                if let Some(column) = placed_name(name).and_then(|(at, _)| found.columns.get(at)) {
+                    return Ok(at_depth(column, depth));
+                }
                 let mut columns = found.columns.iter().filter(|v| v.name == name);
                 let Some(first) = columns.next() else {
                     if name == ROW_KEY

@@ -99,7 +99,7 @@ impl Join<'_> {
                     let all = select(vec![item.clone()], self.from[1..].to_vec(), None)?;
                     if self.planner.query(&all, &self.declared)?.columns.len() != source.len() {
                         return Err(Error::unsupported(
-                            "RETURNING * of a MERGE whose source has merged columns, or two of one name",
+                            "RETURNING * of a MERGE whose source has merged columns",
                         ));
                     }
                     let source = source.iter().map(|(relation, name)| column(relation, name));

@@ -282,10 +282,9 @@ impl Through<'_> {
             .iter()
             .map(|(name, _)| (self.alias.clone(), name.clone()));
         let named = |(relation, name): (String, String)| {
-            (
-                Expr::CompoundIdentifier(vec![quoted(&relation), quoted(&name)]),
-                quoted(&name),
-            )
+            let column = Expr::CompoundIdentifier(vec![quoted(&relation), quoted(&name)]);
+            let alias = quoted(&output_name(&column));
+            (column, alias)
         };
         let relations = || relation_names(self.planner, &self.alias, from, self.declared);
         let (images, given) = Images::of(items, relations)?;
