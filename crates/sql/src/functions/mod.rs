@@ -8,6 +8,7 @@ pub mod aggregates;
 pub mod arithmetic;
 mod arrays;
 pub(crate) mod backends;
+pub(crate) mod blocking;
 mod bytes;
 pub mod catalog_functions;
 pub mod comparison;
@@ -227,6 +228,7 @@ impl Registry {
         records::register(&mut registry);
         backends::register(&mut registry);
         session::register(&mut registry);
+        blocking::register(&mut registry);
         sets::register(&mut registry);
         catalog_functions::register(&mut registry);
         packed::register(&mut registry);
@@ -267,6 +269,7 @@ pub(crate) fn needs_gateway(name: &str) -> bool {
         let mut registry = Registry::default();
         backends::register(&mut registry);
         session::register(&mut registry);
+        blocking::register(&mut registry);
         sets::register(&mut registry);
         catalog_functions::register(&mut registry);
         streams::register(&mut registry);

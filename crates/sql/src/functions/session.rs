@@ -16,7 +16,6 @@ pub(super) fn register(registry: &mut Registry) {
     sequences(registry);
     settings(registry);
     identities(registry);
-    locks(registry);
 }
 
 // ---- sequences --------------------------------------------------------------------------------
@@ -89,6 +88,7 @@ const WAITING: &[&str] = &[
 impl ScalarFunction {
     pub fn waits(&self) -> bool {
         WAITING.contains(&self.name)
+            || self.blocks()
             || self.name == crate::query::in_order::ONCE
             || self.callee.as_ref().is_some_and(|callee| callee.waits())
     }
@@ -325,33 +325,4 @@ fn identities(registry: &mut Registry) {
         [Datum::Null] | [] => Ok(Datum::Oid(types::SqlType::Unknown.oid())),
         [value, ..] => Ok(Datum::Oid(super::operators::type_of_datum(value).oid())),
     });
-}
-
-// ---- advisory locks ---------------------------------------------------------------------------
-
-/// Entries of pg_proc. The binder makes calls of them that can wait (`query::advisory`).
-fn locks(registry: &mut Registry) {
-    let mut d = Definitions::new(registry, Volatility::Volatile);
-    for signature in [
-        "pg_advisory_lock(int8) void",
-        "pg_advisory_lock(int4, int4) void",
-        "pg_advisory_lock_shared(int8) void",
-        "pg_advisory_xact_lock(int8) void",
-        "pg_advisory_xact_lock(int4, int4) void",
-        "pg_advisory_xact_lock_shared(int8) void",
-        "pg_try_advisory_lock(int8) bool",
-        "pg_try_advisory_lock(int4, int4) bool",
-        "pg_try_advisory_lock_shared(int8) bool",
-        "pg_try_advisory_xact_lock(int8) bool",
-        "pg_try_advisory_xact_lock(int4, int4) bool",
-        "pg_try_advisory_xact_lock_shared(int8) bool",
-        "pg_advisory_unlock(int8) bool",
-        "pg_advisory_unlock(int4, int4) bool",
-        "pg_advisory_unlock_shared(int8) bool",
-        "pg_advisory_unlock_all() void",
-    ] {
-        d.strict(signature, |_, _| {
-            Err(Error::unsupported("an advisory lock in this place"))
-        });
-    }
 }

@@ -6,11 +6,11 @@
 //! ```
 //!
 //! Sets are taken apart before the sort here, which gets the [`arrival`] of its rows as a last key. Calls move to a projection
-//! above the sort, and [`super::set_order`] keeps them there. A list with calls that are waited for is left to [`super::in_order`].
+//! above the sort, and [`super::set_order`] keeps them there. A list with sequences or routines is left to [`super::in_order`].
 
 use super::binder::Binder;
 use super::errors::from_datafusion;
-use super::in_order::{changes_settings, has_async_call, has_call, has_waiting_call};
+use super::in_order::{changes_settings, has_call};
 use super::nested::{contains_subquery, subquery_in};
 use crate::functions::{ScalarFunction, Volatility};
 use crate::walk::Walk;
@@ -80,7 +80,9 @@ impl Binder<'_> {
             |it: &Expr| contains_subquery(it) || has_call(it, |it| it.name == "current_setting");
         // Those would no longer come after the calls that stand before them.
         if self.volatility != Volatility::Volatile
-            || below.iter().any(has_waiting_call)
+            || below
+                .iter()
+                .any(|item| has_call(item, |it| it.waits() && !it.blocks()))
             || changes_settings(below) && below.iter().any(may_read_settings)
         {
             return Ok(false);
@@ -122,8 +124,7 @@ fn is_postponed(item: &Expr) -> bool {
             _ => false,
         })
     };
-    (has_call(item, tells_order) || has_async_call(item))
-        && !item.exists(guards_subquery).unwrap_or(true)
+    has_call(item, tells_order) && !item.exists(guards_subquery).unwrap_or(true)
 }
 
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use super::names::object_name;
 use super::overload::undefined_function;
 use super::scope::Typed;
 use crate::cluster::actions::Action;
-use crate::functions::{ArgType, ReturnType, ScalarFunction};
+use crate::functions::{ArgType, ReturnType, ScalarFunction, blocking};
 use crate::walk::Walk;
 use datafusion::logical_expr::expr::Sort;
 use datafusion::logical_expr::{Expr, LogicalPlan, Operator};
@@ -196,23 +196,10 @@ impl Binder<'_> {
 
     /// Forms that look like functions and have rules of their own, then ordinary functions.
     pub(super) fn special_or_call(&mut self, name: &str, arguments: Vec<Typed>) -> Result<Typed> {
-        self.has_effects |= matches!(name, "set_config" | "pg_notify" | "pg_export_snapshot");
+        self.has_effects |= matches!(name, "set_config" | "pg_notify" | "pg_export_snapshot")
+            || blocking::is_advisory(name);
         self.changes_settings |= name == "set_config";
-        let arguments = match self.advisory(name, arguments)? {
-            Ok(locking) => return Ok(locking),
-            Err(arguments) => arguments,
-        };
         match name {
-            "pg_sleep" if arguments.len() == 1 => {
-                self.saw_volatility(crate::functions::Volatility::Volatile);
-                let mut seconds = arguments;
-                let seconds = seconds.remove(0);
-                let seconds = self.implicit(seconds, &SqlType::Float8, |found| {
-                    undefined_function(name, std::slice::from_ref(found))
-                })?;
-                let call = super::sleep::sleep(seconds.expr);
-                Ok(Typed::new(call, SqlType::Void))
-            }
             syntax::WITH_ELEMENT => self.with_element(arguments),
             syntax::WITH_SLICE => self.with_slice(arguments),
             "pg_sleep_for" | "pg_sleep_until" if arguments.len() == 1 => {
@@ -226,7 +213,7 @@ impl Binder<'_> {
                     "date_part",
                     vec![super::literals::text_literal("epoch"), time],
                 )?;
-                self.special_or_call("pg_sleep", vec![seconds])
+                self.call("pg_sleep", vec![seconds])
             }
             "coalesce" if !arguments.is_empty() => {
                 let bound = self.coalesce(arguments, "COALESCE")?;

@@ -3,7 +3,7 @@
 use super::binder::{Binder, Bound};
 use super::errors::from_datafusion;
 use super::from::Factor;
-use super::in_order::{async_items, columns_needed};
+use super::in_order::{blocking_items, columns_needed};
 use super::names::{fold, object_name};
 use super::output_columns::rename;
 use super::output_columns::unqualified;
@@ -380,7 +380,7 @@ impl Binder<'_> {
         let mut plan = unqualified(bound.plan, &bound.columns)?;
         // These are there for what their calls do, as is a column of type void.
         let calls = if self.has_effects {
-            async_items(&plan)
+            blocking_items(&plan)
         } else {
             Vec::new()
         };

@@ -43,24 +43,22 @@ pub(crate) fn has_waiting_call(expr: &Expr) -> bool {
     has_call(expr, ScalarFunction::waits)
 }
 
-/// Whether it has a call that DataFusion itself waits for, such as an advisory lock or `pg_sleep`. VALUES cannot run one.
-pub(super) fn has_async_call(expr: &Expr) -> bool {
-    let is_async =
-        |it: &Expr| matches!(it, Expr::ScalarFunction(call) if call.func.as_async().is_some());
-    expr.exists(|it| Ok(is_async(it))).unwrap_or(true)
+/// Whether it has an advisory lock or `pg_sleep`.
+pub(super) fn has_blocking_call(expr: &Expr) -> bool {
+    has_call(expr, ScalarFunction::blocks)
 }
 
 /// The names of the items that have one in a query's own select list.
-pub(super) fn async_items(plan: &LogicalPlan) -> Vec<&str> {
+pub(super) fn blocking_items(plan: &LogicalPlan) -> Vec<&str> {
     let mut names = match plan {
         LogicalPlan::SubqueryAlias(_) | LogicalPlan::Join(_) => return Vec::new(),
-        other => Vec::from_iter(other.inputs().into_iter().flat_map(async_items)),
+        other => Vec::from_iter(other.inputs().into_iter().flat_map(blocking_items)),
     };
     if let LogicalPlan::Projection(it) = plan {
         let items = it.expr.iter().zip(it.schema.fields());
         names.extend(
             items
-                .filter(|(item, _)| has_async_call(item))
+                .filter(|(item, _)| has_blocking_call(item))
                 .map(|(_, field)| field.name().as_str()),
         );
     }
@@ -119,10 +117,11 @@ pub(super) fn for_copies(value: Typed) -> Typed {
     )
 }
 
-/// Whether a plan has calls that do more than give a value, so that it matters how often they are made.
+/// Whether a plan has calls that do more than give a value, so that it matters how often they are made. Those that block do not
+/// count: the binder keeps their columns, and only those ([`blocking_items`]).
 pub(crate) fn has_effects(plan: &LogicalPlan) -> bool {
     plan_has_call(plan, |it| {
-        it.waits() && it.volatility == Volatility::Volatile
+        it.waits() && it.volatility == Volatility::Volatile && !it.blocks()
     })
 }
 
@@ -168,14 +167,14 @@ pub(crate) fn can_take_turns(plan: &LogicalPlan) -> bool {
 
 /// Whether it matters for which rows a condition is evaluated: it calls a volatile routine, or takes an advisory lock.
 pub(super) fn is_acting(condition: &Expr) -> bool {
-    has_call(condition, is_volatile_routine) || has_async_call(condition)
+    has_call(condition, is_volatile_routine) || has_blocking_call(condition)
 }
 
 /// Whether a query has such a condition, or one above a select list that takes locks, outside of the subqueries in its expressions.
 pub(crate) fn has_acting_filter(plan: &LogicalPlan) -> bool {
     let is_filter = |node: &LogicalPlan| {
         Ok(
-            matches!(node, LogicalPlan::Filter(it) if is_acting(&it.predicate) || !async_items(&it.input).is_empty()),
+            matches!(node, LogicalPlan::Filter(it) if is_acting(&it.predicate) || !blocking_items(&it.input).is_empty()),
         )
     };
     plan.exists(is_filter).unwrap_or(false)
@@ -378,15 +377,19 @@ fn place_node(node: LogicalPlan, names: &mut usize) -> DfResult<LogicalPlan> {
     }
 }
 
-/// Conditions are looked at in the order in which they are written, and only while they hold. Those with users' routines
-/// come after the others, as the most expensive.
+/// Whether a condition with this call is for the rows that have met the others: a user's routine is expensive, and a lock stays.
+fn comes_last(function: &ScalarFunction) -> bool {
+    function.waits() && function.callee.is_some() || function.blocks()
+}
+
+/// Conditions are looked at in the order in which they are written, but for [`comes_last`], and only while they hold.
 fn place_filter(filter: Filter, names: &mut usize) -> DfResult<LogicalPlan> {
     let mut has_waited = false;
     let (waiting, plain): (Vec<Expr>, Vec<Expr>) = split_conjunction_owned(filter.predicate)
         .into_iter()
         .partition(|condition| {
             has_waited |= has_call(condition, |function| {
-                function.waits() && function.callee.is_none()
+                function.waits() && !comes_last(function)
             });
             has_waited || has_waiting_call(condition)
         });
@@ -429,8 +432,7 @@ fn place_outer_join(
         let side = [&mut join.left, &mut join.right]
             .into_iter()
             .find(is_within);
-        let Some(side) = side.filter(|_| has_call(&e, |it| it.waits() && it.callee.is_some()))
-        else {
+        let Some(side) = side.filter(|_| has_call(&e, comes_last)) else {
             return Ok(Transformed::no(e));
         };
         let mut all: Vec<Expr> = side

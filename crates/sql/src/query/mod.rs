@@ -32,7 +32,6 @@
 
 pub(crate) mod access;
 mod actions;
-mod advisory;
 pub(crate) mod after_sort;
 pub(crate) mod aggregate_types;
 pub(crate) mod aggregates;
@@ -139,7 +138,6 @@ mod set_operations;
 mod set_order;
 mod shift;
 mod single_rows;
-pub(crate) mod sleep;
 mod sql_json;
 pub mod statement;
 mod subexpressions;

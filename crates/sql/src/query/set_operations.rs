@@ -275,7 +275,7 @@ fn compared(operator: Operator, left: Bound, right: Bound) -> Result<LogicalPlan
 /// The rows of a VALUES list.
 fn rows_plan(rows: Vec<Vec<Expr>>, columns: &[OutputColumn]) -> DfResult<LogicalPlan> {
     let needs_step =
-        |it| super::nested::contains_subquery(it) || super::in_order::has_async_call(it);
+        |it| super::nested::contains_subquery(it) || super::in_order::has_blocking_call(it);
     if !rows.iter().flatten().any(needs_step) {
         // What a value tells about its type must be the same in all rows.
         let nothing = DFSchema::empty();

@@ -35,6 +35,7 @@ pub(crate) const NAME: &str = "subquery";
 /// Whether a call changes what other calls give, or what is stored.
 fn acts(function: &ScalarFunction) -> bool {
     matches!(function.name, "nextval" | "setval" | "set_config" | NAME)
+        || function.blocks()
         || super::in_order::is_volatile_routine(function)
 }
 
