@@ -2,11 +2,13 @@
 //!
 //! [`Catalog`] is an immutable picture of all descriptors. The store's picture is shared by all
 //! sessions; a transaction that runs DDL works on a copy of its own, which replaces the shared one
-//! when it commits. Descriptors are `Arc`s, so a copy costs a pointer for each object.
+//! when it commits. Descriptors are `Arc`s, so a copy costs at most a pointer for each object. What is only looked up, and
+//! never walked through, is in maps that copies share.
 
 pub mod collations;
 pub mod descriptor;
 pub mod domains;
+pub mod editions;
 pub mod event_triggers;
 pub mod exclusion;
 pub mod extensions;
@@ -36,6 +38,7 @@ pub mod xmin;
 use crate::access::roles;
 use descriptor::*;
 use relation_names::RelationNames;
+use rpds::RedBlackTreeMapSync;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use types::{Error, Result, SqlState, Timestamp};
@@ -90,18 +93,19 @@ pub struct Catalog {
     materialized: BTreeMap<ObjectId, Arc<View>>,
     sequences: BTreeMap<ObjectId, Arc<Sequence>>,
     types: BTreeMap<ObjectId, Arc<NamedType>>,
-    routines: routines::Routines,
+    routines: Arc<routines::Routines>,
     /// Indexes have a name and an object id of their own.
     relation_names: RelationNames,
     /// Index object id → its table's.
-    index_tables: BTreeMap<ObjectId, ObjectId>,
+    index_tables: RedBlackTreeMapSync<ObjectId, ObjectId>,
     /// The same for constraints.
-    constraint_tables: BTreeMap<ObjectId, ObjectId>,
+    constraint_tables: RedBlackTreeMapSync<ObjectId, ObjectId>,
     /// Referenced table → referencing tables.
-    referencing: BTreeMap<ObjectId, Vec<ObjectId>>,
+    referencing: RedBlackTreeMapSync<ObjectId, Vec<ObjectId>>,
     /// Tables whose row types are, or once were, those of columns.
     column_types: std::collections::BTreeSet<ObjectId>,
     newest: Timestamp,
+    last_changes: editions::LastChanges,
 }
 
 impl Catalog {
@@ -115,8 +119,7 @@ impl Catalog {
     pub fn copy_bytes(&self) -> usize {
         const BYTES_PER_OBJECT: usize = 32;
         let relations = self.tables.len() + self.views.len() + self.sequences.len();
-        let parts = self.index_tables.len() + self.constraint_tables.len();
-        (relations + parts + self.types.len() + self.referencing.len()) * BYTES_PER_OBJECT
+        (relations + self.types.len() + 2 * self.routines.by_oid.len()) * BYTES_PER_OBJECT
     }
 
     /// Something in here was committed at the timestamp.
@@ -127,6 +130,7 @@ impl Catalog {
     /// Adds the descriptor, or replaces the one of the same object id.
     pub fn put(&mut self, mut descriptor: Descriptor) {
         self.remove(descriptor_oid(&descriptor));
+        self.note_put(&descriptor);
         self.renew_types(&mut descriptor);
         match descriptor {
             Descriptor::Role(role) => {
@@ -138,7 +142,7 @@ impl Catalog {
             Descriptor::Schema(schema) => {
                 self.schemas.insert(schema.oid, Arc::new(schema));
             }
-            Descriptor::Routine(routine) => self.routines.put(routine),
+            Descriptor::Routine(routine) => Arc::make_mut(&mut self.routines).put(routine),
             Descriptor::Type(named) => {
                 self.types.insert(named.oid, Arc::new(named));
             }
@@ -156,16 +160,20 @@ impl Catalog {
                     .claim(table.schema, &table.name, table.oid);
                 for (name, oid) in table_index_names(&table) {
                     self.relation_names.claim(table.schema, name, oid);
-                    self.index_tables.insert(oid, table.oid);
+                    self.index_tables.insert_mut(oid, table.oid);
                 }
                 for key in &table.foreign_keys {
-                    let from = self.referencing.entry(key.referenced_table).or_default();
-                    if !from.contains(&table.oid) {
-                        from.push(table.oid);
+                    match self.referencing.get_mut(&key.referenced_table) {
+                        Some(from) if from.contains(&table.oid) => {}
+                        Some(from) => from.push(table.oid),
+                        None => self
+                            .referencing
+                            .insert_mut(key.referenced_table, vec![table.oid]),
                     }
                 }
-                self.constraint_tables
-                    .extend(table.constraint_oids().map(|oid| (oid, table.oid)));
+                for oid in table.constraint_oids() {
+                    self.constraint_tables.insert_mut(oid, table.oid);
+                }
                 if let Some(view) = table.defining_view() {
                     self.materialized.insert(table.oid, Arc::new(view));
                 }
@@ -176,11 +184,14 @@ impl Catalog {
 
     /// Removes an object of any kind; unknown ids are ignored.
     pub fn remove(&mut self, oid: ObjectId) {
+        self.note_removal(oid);
         self.roles.remove(&oid);
         self.databases.remove(&oid);
         self.schemas.remove(&oid);
         self.types.remove(&oid);
-        self.routines.remove(oid);
+        if self.routine(oid).is_some() {
+            Arc::make_mut(&mut self.routines).remove(oid);
+        }
         if let Some(view) = self.views.remove(&oid) {
             self.relation_names.release(view.schema, &view.name, oid);
         }
@@ -191,18 +202,18 @@ impl Catalog {
         if let Some(table) = self.tables.remove(&oid) {
             self.materialized.remove(&oid);
             for constraint in table.constraint_oids() {
-                self.constraint_tables.remove(&constraint);
+                self.constraint_tables.remove_mut(&constraint);
             }
             self.relation_names.release(table.schema, &table.name, oid);
             for (name, index) in table_index_names(&table) {
                 self.relation_names.release(table.schema, name, index);
-                self.index_tables.remove(&index);
+                self.index_tables.remove_mut(&index);
             }
             for key in &table.foreign_keys {
                 if let Some(from) = self.referencing.get_mut(&key.referenced_table) {
                     from.retain(|referencing| *referencing != oid);
                     if from.is_empty() {
-                        self.referencing.remove(&key.referenced_table);
+                        self.referencing.remove_mut(&key.referenced_table);
                     }
                 }
             }

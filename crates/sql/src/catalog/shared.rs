@@ -34,12 +34,9 @@ const REMEMBERED_CHANGES: usize = 16_384;
 
 /// What one transaction did to an object in the end.
 #[derive(Clone, Debug)]
-#[expect(
-    clippy::large_enum_variant,
-    reason = "nearly all are Put, so a box would save nothing"
-)]
 pub enum CatalogChange {
-    Put(Descriptor),
+    /// Shared, because each definition and each savepoint copies all changes of its transaction.
+    Put(Arc<Descriptor>),
     Remove(ObjectId),
 }
 
@@ -53,7 +50,7 @@ impl CatalogChange {
 
     pub fn apply(self, catalog: &mut Catalog) {
         match self {
-            CatalogChange::Put(descriptor) => catalog.put(descriptor),
+            CatalogChange::Put(descriptor) => catalog.put(Arc::unwrap_or_clone(descriptor)),
             CatalogChange::Remove(oid) => catalog.remove(oid),
         }
     }
@@ -188,8 +185,9 @@ impl SharedCatalog {
             for (change, committed_at) in changes {
                 next.note_commit(committed_at);
                 if history.is_newest(change.oid(), committed_at) {
-                    let table = next.table(change.oid());
-                    if table.is_some_and(|it| next.is_temporary_schema(it.schema)) {
+                    // Before its schema, by which it is known to be temporary.
+                    let relation = next.relation(change.oid());
+                    if relation.is_some_and(|it| next.is_temporary_schema(it.schema())) {
                         next.remove(change.oid());
                     }
                     newest.push(change);
@@ -268,7 +266,7 @@ mod tests {
     #[test]
     fn publications_merge_and_the_later_commit_wins() {
         let shared = SharedCatalog::new(Catalog::default(), Timestamp(8));
-        let put = |oid, name| vec![CatalogChange::Put(schema(oid, name))];
+        let put = |oid, name| vec![CatalogChange::Put(schema(oid, name).into())];
         shared.publish(put(1, "a"), committed(9, 10));
         // What was committed at 9 is missing yet.
         assert_eq!(shared.as_of(), Timestamp(8));
@@ -308,7 +306,7 @@ mod tests {
         // Somebody else's change lies between two of ours.
         commit(&[(1, None), (3, Some("c"))]).await;
         let ours = commit(&[(4, Some("d"))]).await;
-        shared.publish(vec![CatalogChange::Put(schema(4, "d"))], ours);
+        shared.publish(vec![CatalogChange::Put(schema(4, "d").into())], ours);
         assert!(shared.as_of() < shards.catalog_changed());
         shared.catch_up(&coordinator).await.unwrap();
         let current = shared.current();
@@ -330,7 +328,7 @@ mod tests {
         let waiting = shared.catch_up(&coordinator);
         futures::pin_mut!(waiting);
         assert!(futures::poll!(waiting.as_mut()).is_pending());
-        shared.publish(vec![CatalogChange::Put(schema(1, "a"))], committed);
+        shared.publish(vec![CatalogChange::Put(schema(1, "a").into())], committed);
         drop(publishing);
         waiting.await.unwrap();
         assert_eq!((shared.version(), shared.as_of()), (1, committed.at));

@@ -308,7 +308,7 @@ pub async fn changes(
     for_each_row(shards, span, at, |key, value, committed_at| {
         gone.remove(&described(key)?);
         if committed_at > as_of {
-            changes.push((CatalogChange::Put(decode(value)?), committed_at));
+            changes.push((CatalogChange::Put(decode(value)?.into()), committed_at));
         }
         Ok(())
     })

@@ -143,7 +143,8 @@ impl DdlContext<'_> {
             self.statement.note_use(before, Use::Definition, 1);
         }
         Arc::make_mut(self.catalog).put(descriptor.clone());
-        self.changes.insert(oid, CatalogChange::Put(descriptor));
+        self.changes
+            .insert(oid, CatalogChange::Put(descriptor.into()));
         Ok(())
     }
 

@@ -139,7 +139,7 @@ pub async fn lock(
 pub fn begin_refresh(d: &mut DdlContext<'_>, oid: ObjectId) -> Result<Arc<Table>> {
     let table = super::alter_table::current(d, oid)?;
     if let Some(view) = table.defining_view() {
-        let change = CatalogChange::Put(Descriptor::View(view));
+        let change = CatalogChange::Put(Descriptor::View(view).into());
         change.clone().apply(Arc::make_mut(d.catalog));
         d.changes.insert(oid, change);
     }

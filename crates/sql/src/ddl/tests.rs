@@ -302,7 +302,10 @@ impl World {
         let mut loaded = store::load(&self.view().await).await.unwrap();
         // What was dropped last leaves no row.
         loaded.note_commit(published.newest());
-        assert_eq!(format!("{loaded:?}"), format!("{published:?}"));
+        let [loaded, published] = [format!("{loaded:?}"), format!("{published:?}")];
+        // The last field is not stored.
+        let [loaded, published] = [&loaded, &published].map(|it| it.split("last_changes").next());
+        assert_eq!(loaded, published);
     }
 }
 

@@ -2,6 +2,7 @@
 //! read and written. Statements look at it several times each; it is made anew only when what it was
 //! made from has changed, which a version number tells.
 
+use super::prepared::Basis;
 use super::read_time::Past;
 use super::routines::Shortcuts;
 use super::shared::Effects;
@@ -30,6 +31,10 @@ pub(super) struct Kept {
     /// Version of the committed catalog when `context` was made; `None` if that has a working copy.
     catalog_version: Option<u64>,
     context: Arc<SessionContext>,
+    /// That of `context`.
+    pub basis: Basis,
+    /// The first catalog that the session has seen of that edition. Its plans share it, rather than keep one alive each.
+    pub plan_catalog: Arc<Catalog>,
     /// Those of `context`.
     pub shortcuts: Arc<Shortcuts>,
     format: Arc<FormatContext>,
@@ -59,6 +64,8 @@ impl Kept {
             settings_version: 0,
             reported_version: 0,
             catalog_version: None,
+            basis: Basis::default(),
+            plan_catalog: Arc::clone(&context.catalog),
             context: Arc::new(context),
             shortcuts: Arc::default(),
             format: Arc::default(),
@@ -118,13 +125,18 @@ impl Session {
         }
     }
 
-    /// Whether the session's catalog is still this one. Cheaper than [`Session::catalog`]: no counter
-    /// that all sessions share is touched.
-    pub(super) fn sees_catalog(&self, catalog: &Arc<Catalog>) -> bool {
-        match self.working_catalog() {
-            Some(working) => Arc::ptr_eq(working, catalog),
-            None if self.is_context_current() => Arc::ptr_eq(&self.kept.context.catalog, catalog),
-            None => Arc::ptr_eq(&self.instance.catalog.current(), catalog),
+    /// That of plans that are made now. Cheaper than [`Session::catalog`]: no counter that all sessions share is touched.
+    pub(super) fn basis(&self) -> Basis {
+        match self.is_context_current() {
+            true => self.kept.basis,
+            false => self.basis_with(&self.catalog()),
+        }
+    }
+
+    pub(super) fn basis_with(&self, catalog: &Catalog) -> Basis {
+        Basis {
+            space: self.plan_space,
+            edition: catalog.edition(self.database_oid, &self.expr_settings.search_path),
         }
     }
 
@@ -234,8 +246,13 @@ impl Session {
             Some(bytes) => runtime.limited_to(bytes),
             None => runtime.large_values(),
         };
+        let basis = self.basis_with(&catalog);
+        if basis.edition != self.kept.basis.edition {
+            self.kept.plan_catalog = Arc::clone(&catalog);
+        }
+        self.kept.basis = basis;
         self.kept.shortcuts.close();
-        self.kept.shortcuts = Arc::new(Shortcuts::new(self.kept.settings_version, self.plan_space));
+        self.kept.shortcuts = Arc::new(Shortcuts::new(self.kept.settings_version, basis));
         self.kept.context = Arc::new(SessionContext {
             effects: Arc::new(Effects {
                 shared: Arc::clone(&self.shared),

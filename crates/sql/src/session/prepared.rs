@@ -3,6 +3,7 @@
 use super::{Session, run};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::ObjectId;
+use crate::catalog::editions::Edition;
 use crate::direct::{DirectQuery, compile_query};
 use crate::dml::with::WithPlan;
 use crate::dml::{self, DmlPlan};
@@ -33,10 +34,9 @@ pub struct Prepared {
     pub columns: Option<Arc<[ResultColumn]>>,
     /// What the client declared, to plan again.
     pub declared: Vec<Option<SqlType>>,
-    /// The catalog it was planned with. A statement is planned again when the catalog has changed;
-    /// that takes a millisecond and disturbs nobody.
+    /// A catalog of the edition that it was planned with.
     pub(super) catalog: Arc<Catalog>,
-    space: u64,
+    pub(super) basis: Basis,
     /// The keys of its tables.
     spans: Box<[Span]>,
     /// Of a query that locks rows: the lock keys of its tables, but for [`Prepared::locked_partitions`].
@@ -56,6 +56,14 @@ pub struct Prepared {
     pub(super) shape: std::sync::OnceLock<Arc<crate::monitor::shape::Shape>>,
 }
 
+/// What a text's plan follows from. With another one the statement is planned again.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Basis {
+    /// See [`PlanKey::space`].
+    pub space: u64,
+    pub edition: Edition,
+}
+
 pub enum Plan {
     Query {
         analyzed: AnalyzedQuery,
@@ -73,11 +81,6 @@ impl Prepared {
     /// The types of its parameters, to plan a part of it with.
     pub fn declared_types(&self) -> Vec<Option<SqlType>> {
         self.parameter_types.iter().cloned().map(Some).collect()
-    }
-
-    /// Whether it was planned in this space of the plan cache and with this catalog.
-    pub(super) fn is_of(&self, space: u64, catalog: &Arc<Catalog>) -> bool {
-        self.space == space && Arc::ptr_eq(&self.catalog, catalog)
     }
 
     /// The catalog that it was planned with.
@@ -210,7 +213,7 @@ impl Session {
         let _span = types::trace::Span::child("plan");
         self.refresh_settings();
         let context = self.context_without_rows();
-        let catalog = self.catalog();
+        let (catalog, basis) = (Arc::clone(&self.kept.plan_catalog), self.kept.basis);
         self.check_temporary()?;
         let (variables, calls) = (self.routines.variables.clone(), Default::default());
         let planner = Planner {
@@ -285,7 +288,7 @@ impl Session {
             columns,
             declared,
             catalog,
-            space: self.plan_space,
+            basis,
             spans: Box::default(),
             query_locks: Box::default(),
             is_by_row: false,
@@ -427,7 +430,7 @@ impl Session {
     pub(super) fn is_current(&self, prepared: &Prepared) -> bool {
         match prepared.plan {
             Plan::Other => true,
-            _ => self.plan_space == prepared.space && self.sees_catalog(&prepared.catalog),
+            _ => self.basis() == prepared.basis,
         }
     }
 

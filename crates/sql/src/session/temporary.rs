@@ -135,7 +135,7 @@ impl Session {
     /// DISCARD TEMP.
     pub(super) async fn discard_temporary(&mut self) -> Result<()> {
         let schema = self.temporary.as_ref().map(|schema| schema.oid);
-        // Poolers say so after each client, and a definition would make all sessions plan again.
+        // Poolers say so after each client, and a definition takes a commit.
         let Some(oid) =
             schema.filter(|oid| !self.catalog().is_empty_schema(self.database_oid, *oid))
         else {

@@ -77,7 +77,7 @@ impl Definitions {
             defined.created.extend((value[0] == 1).then_some(oid));
             defined.changes.push(match &value[1..] {
                 [] => CatalogChange::Remove(oid),
-                descriptor => CatalogChange::Put(store::decode(descriptor)?),
+                descriptor => CatalogChange::Put(store::decode(descriptor)?.into()),
             });
         }
     }

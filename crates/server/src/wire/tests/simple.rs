@@ -488,6 +488,29 @@ async fn a_statement_is_planned_once_for_each_catalog() {
 }
 
 #[tokio::test]
+async fn plans_outlast_the_temporary_relations_of_other_sessions() {
+    let node = Node::new().await;
+    let (mut definer, mut other) = (node.session().await, node.session().await);
+    let made = || node.server.instance.plans.made();
+    let select = [query("SELECT * FROM lasting")];
+    other
+        .ask(&[query("CREATE TABLE lasting AS SELECT 1")])
+        .await;
+    other.ask(&select).await;
+    for (definition, own_row) in [
+        ("CREATE TEMP TABLE beside (id serial PRIMARY KEY)", "D 1"),
+        ("CREATE TEMP TABLE lasting AS SELECT 2", "D 2"),
+        ("DISCARD TEMP", "D 1"),
+    ] {
+        definer.ask(&[query(definition)]).await;
+        assert_eq!(definer.ask(&select).await[1], own_row);
+        let before = made();
+        assert_eq!(other.ask(&select).await[1], "D 1");
+        assert_eq!(made(), before, "{definition}");
+    }
+}
+
+#[tokio::test]
 async fn a_transaction_that_defines_keeps_its_plans_apart() {
     let node = Node::new().await;
     let (mut definer, mut other) = (node.session().await, node.session().await);

@@ -110,7 +110,7 @@ impl Frame<'_> {
                 && callee.routine.language == Language::Plpgsql;
             let around = (
                 Cow::Owned(session.context_without_rows()),
-                session.plan_space,
+                session.kept.basis,
             );
             if is_plain
                 && callee.routine.kind == RoutineKind::Function
@@ -175,14 +175,10 @@ impl Compiled {
 
 impl Session {
     fn compiled(&mut self, callee: &Arc<Callee>, trigger: u32) -> Result<Arc<Compiled>> {
-        if !self
-            .routines
-            .catalog
-            .as_ref()
-            .is_some_and(|it| self.sees_catalog(it))
-        {
+        let edition = self.basis().edition;
+        if self.routines.edition != edition {
             self.routines.compiled.clear();
-            self.routines.catalog = Some(self.catalog());
+            self.routines.edition = edition;
         }
         let (routine, key) = (&callee.routine, (callee.routine.oid, trigger));
         let fits = |it: &&Arc<Compiled>| {

@@ -13,6 +13,7 @@ use crate::context::StatementContext;
 use crate::direct::{Scalar, copy};
 use crate::query::KeptRows;
 use crate::routines::{Firing, XMIN_VARIABLES, trial};
+use crate::session::prepared::Basis;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::ops::Range;
@@ -27,8 +28,8 @@ pub(super) struct Machine<'c> {
     pub code: &'c Compiled,
     /// For expressions that read no rows.
     pub ctx: Cow<'c, StatementContext>,
-    /// The session's `plan_space`.
-    pub space: u64,
+    /// That of `ctx`.
+    pub basis: Basis,
     pub values: Vec<Datum>,
     /// Those that are open, the innermost last.
     pub loops: Vec<Loop<'c>>,
@@ -62,7 +63,7 @@ impl<'c> Machine<'c> {
     /// At the start of a call. The arguments of a trigger's function are NEW and OLD.
     pub fn new(
         code: &'c Compiled,
-        (ctx, space): (Cow<'c, StatementContext>, u64),
+        (ctx, basis): (Cow<'c, StatementContext>, Basis),
         arguments: &[Datum],
         firing: Option<&Firing>,
         fuel: i32,
@@ -70,7 +71,7 @@ impl<'c> Machine<'c> {
         let mut machine = Machine {
             code,
             ctx,
-            space,
+            basis,
             values: Vec::with_capacity(code.types.len()),
             loops: Vec::new(),
             next: 0,
@@ -256,7 +257,7 @@ impl<'c> Machine<'c> {
     pub fn computed(&self, id: FragmentId) -> Option<&'c Planned> {
         let planned = self.code.plans[id].first()?;
         let fits = planned.is_in_place
-            && planned.prepared.is_of(self.space, &self.ctx.catalog)
+            && planned.prepared.basis == self.basis
             && planned.fits_records(&self.values);
         fits.then_some(planned)
     }

@@ -27,8 +27,8 @@ pub(super) use shortcuts::Shortcuts;
 use super::Session;
 use super::prepared::{Plan, Prepared};
 use super::transaction::BlockState;
-use crate::catalog::Catalog;
 use crate::catalog::descriptor::ObjectId;
+use crate::catalog::editions::Edition;
 use crate::catalog::routines::Routine;
 use crate::response::{Response, RowsTag};
 use crate::routines::{Callee, Variables};
@@ -51,9 +51,9 @@ pub(super) struct Routines {
     /// A procedure has committed since the client's statement began, which therefore is never tried again.
     pub has_committed: bool,
     pub events: events::Events,
-    /// By routine and trigger. All are dropped when the catalog changes.
+    /// By routine and trigger. All are dropped with their edition of the catalog.
     compiled: FxHashMap<(ObjectId, ObjectId), Vec<Arc<Compiled>>>,
-    catalog: Option<Arc<Catalog>>,
+    edition: Edition,
 }
 
 impl Session {

@@ -72,7 +72,7 @@ impl Session {
         arguments: &[Datum],
         firing: &Firing,
     ) -> Option<Option<Noted<'c>>> {
-        let around = (Cow::Borrowed(ctx), self.plan_space);
+        let around = (Cow::Borrowed(ctx), self.basis_with(&ctx.catalog));
         let mut machine = Machine::new(code, around, arguments, Some(firing), trial::fuel());
         machine.is_trial = true;
         let mut noted = None;

@@ -4,6 +4,7 @@ use super::frame::Compiled;
 use super::machine::{Machine, Stop};
 use crate::context::StatementContext;
 use crate::routines::{Callee, Firing, trial};
+use crate::session::prepared::Basis;
 use parking_lot::Mutex;
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ const STACK_ADDED_BYTES: usize = 2 << 20;
 #[derive(Default)]
 pub(in crate::session) struct Shortcuts {
     settings_version: u64,
-    space: u64,
+    basis: Basis,
     is_closed: AtomicBool,
     all: Mutex<Vec<Arc<Shortcut>>>,
 }
@@ -39,10 +40,10 @@ struct Shortcut {
 }
 
 impl Shortcuts {
-    pub fn new(settings_version: u64, space: u64) -> Shortcuts {
+    pub fn new(settings_version: u64, basis: Basis) -> Shortcuts {
         Shortcuts {
             settings_version,
-            space,
+            basis,
             ..Shortcuts::default()
         }
     }
@@ -88,7 +89,7 @@ impl Shortcuts {
         let shortcut = Arc::clone(shortcut);
         drop(all);
         let (code, fuel) = (&shortcut.code, trial::fuel() - CALL_FUEL);
-        let around = (Cow::Borrowed(ctx), self.space);
+        let around = (Cow::Borrowed(ctx), self.basis);
         let mut machine = Machine::new(code, around, arguments, firing, fuel);
         machine.is_trial = true;
         let run = || machine.run(&(0..code.instructions.len()));

@@ -300,7 +300,7 @@ impl<'s> Frame<'s> {
     pub fn leave_statement(&mut self) {
         self.session.refresh_settings();
         self.machine.ctx = Cow::Owned(self.session.context_without_rows());
-        self.machine.space = self.session.plan_space;
+        self.machine.basis = self.session.kept.basis;
     }
 
     fn admit(&self, prepared: &Prepared) -> Result<()> {
