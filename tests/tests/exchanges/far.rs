@@ -2,7 +2,7 @@
 
 use sharding::ShardId;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use txn::kv::{
     CommitRequest, Committed, Key, LockMode, ReadScope, ScanPage, ScanRequest, Shards, Span, TxnId,
     Value, Version, WaitPolicy,
@@ -16,6 +16,8 @@ pub struct Far {
     pub shards: Arc<dyn Shards>,
     /// The longest chain of calls of which each was sent after the answer to the last.
     pub exchanges: Arc<AtomicUsize>,
+    /// So many neighbouring keys are dealt to one shard.
+    pub neighbours: Arc<AtomicU64>,
 }
 
 impl Far {
@@ -35,7 +37,8 @@ impl Far {
 
 impl Shards for Far {
     fn far_shard(&self, key: &[u8]) -> Option<ShardId> {
-        let shard = key.iter().map(|it| u64::from(*it)).sum::<u64>() % SHARDS;
+        let sum: u64 = key.iter().map(|it| u64::from(*it)).sum();
+        let shard = sum / self.neighbours.load(Relaxed) % SHARDS;
         (shard > 0 && types::key::is_user_key(key)).then_some(ShardId(shard))
     }
 

@@ -7,7 +7,7 @@ use crate::gateways::{Client, World};
 use far::Far;
 use sql::instance::{Instance, InstanceOptions};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use txn::Coordinator;
 
 /// For 200 rows, of which 150 are far.
@@ -20,6 +20,7 @@ struct Pair {
     near: Client,
     far: Client,
     exchanges: Arc<AtomicUsize>,
+    neighbours: Arc<AtomicU64>,
 }
 
 impl Pair {
@@ -30,9 +31,11 @@ impl Pair {
         near.ok(schema).await;
         let (env, options) = (node::testing::real_env(), InstanceOptions::default());
         let limits = options.transaction_limits();
+        let neighbours = Arc::new(AtomicU64::new(1));
         let shards = Arc::new(Far {
             shards: world.store.coordinator(limits).shards().clone(),
             exchanges: Arc::clone(&exchanges),
+            neighbours: Arc::clone(&neighbours),
         });
         let gateway = Instance::open(Coordinator::new(shards, env.clone(), limits), env, options);
         let gateway = gateway.await.expect("the catalog is readable");
@@ -42,6 +45,7 @@ impl Pair {
             near,
             far,
             exchanges,
+            neighbours,
         }
     }
 
@@ -75,6 +79,13 @@ impl Pair {
         }
         assert!(slow.is_empty(), "{slow:?}");
     }
+
+    /// For statements that strengthen locks, which takes an exchange whenever the shard changes.
+    async fn take_few_in_ranges(&mut self, statements: &[&str], tables: &[&str]) {
+        self.neighbours.store(50, Relaxed);
+        self.take_few(statements, tables).await;
+        self.neighbours.store(1, Relaxed);
+    }
 }
 
 #[tokio::test]
@@ -95,20 +106,25 @@ async fn rows_and_unique_keys_are_locked_together() {
     );
     let statements = [
         "UPDATE t SET v = 1",
+        "INSERT INTO t SELECT -g, g FROM n RETURNING v",
+        "INSERT INTO t SELECT 2 * g, g FROM n ON CONFLICT DO NOTHING",
+        "SELECT * FROM t ORDER BY id LIMIT 190 FOR UPDATE SKIP LOCKED",
+        "UPDATE t SET v = 1 WHERE id IN (SELECT id FROM t ORDER BY id LIMIT 190 FOR UPDATE SKIP LOCKED)",
+    ];
+    let strengthening = [
         "UPDATE t SET k = -k",
         "UPDATE t SET id = -id",
         "UPDATE t SET v = 1; DELETE FROM t",
-        "INSERT INTO t SELECT -g, g FROM n RETURNING v",
-        "INSERT INTO t SELECT 2 * g, g FROM n ON CONFLICT DO NOTHING",
-        "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE; INSERT INTO t SELECT 2 * g, 2 * g FROM n ON CONFLICT (k, id) DO UPDATE SET v = 1",
         "MERGE INTO t USING n ON id = g + 60 WHEN MATCHED AND g < 70 THEN DELETE WHEN MATCHED THEN UPDATE SET k = 0
          WHEN NOT MATCHED THEN INSERT VALUES (-g, g)",
-        "SELECT * FROM t ORDER BY id LIMIT 190 FOR UPDATE SKIP LOCKED",
-"UPDATE t SET v = 1 WHERE id IN (SELECT id FROM t ORDER BY id LIMIT 190 FOR UPDATE SKIP LOCKED)",
     ];
+    let upsert = "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE; INSERT INTO t SELECT 2 * g, 2 * g FROM n ON CONFLICT (k, id) DO UPDATE SET v = 1";
     for schema in [table, &partitioned, &with_triggers] {
         let mut pair = Pair::new(&format!("{schema}; INSERT INTO t SELECT g, g FROM n")).await;
         pair.take_few(&statements, &["t"]).await;
+        pair.take_few_in_ranges(&strengthening, &["t"]).await;
+        pair.near.ok("DROP TRIGGER IF EXISTS a ON t").await;
+        pair.take_few(&[upsert], &["t"]).await;
         let twice = pair.compare("INSERT INTO t SELECT -(g % 50), g FROM n", &[]);
         assert_eq!(twice.await, Err("23505".into()));
         pair.world.end().await;
@@ -132,6 +148,20 @@ async fn routines_see_the_rows_before_theirs() {
 }
 
 #[tokio::test]
+async fn the_trigger_of_do_update_fires_before_the_next_row_is_computed() {
+    let mut pair = Pair::new(
+        "CREATE TABLE t (id int PRIMARY KEY, v serial); INSERT INTO t VALUES (2, 0);
+         CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN new.v := lastval(); RETURN new; END';
+         CREATE TRIGGER a BEFORE UPDATE ON t FOR EACH ROW EXECUTE FUNCTION f()",
+    )
+    .await;
+    let upsert =
+        "INSERT INTO t VALUES (1), (2), (3) ON CONFLICT (id) DO UPDATE SET v = 0 RETURNING v";
+    assert_eq!(pair.far.ok(upsert).await, ["1", "2", "3"]);
+    pair.world.end().await;
+}
+
+#[tokio::test]
 async fn foreign_keys_search_side_by_side() {
     let mut pair = Pair::new(
         "CREATE TABLE a (id int PRIMARY KEY, code int UNIQUE);
@@ -144,10 +174,11 @@ async fn foreign_keys_search_side_by_side() {
     let statements = [
         "DELETE FROM a",
         "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; DELETE FROM b",
-        "UPDATE b SET id = -id WHERE id <> 20",
         "INSERT INTO d SELECT -g FROM n",
     ];
     pair.take_few(&statements, &["a", "b", "c", "d"]).await;
+    let rekeying = "UPDATE b SET id = -id WHERE id <> 20";
+    pair.take_few_in_ranges(&[rekeying], &["b", "c"]).await;
     for wrong in [
         "INSERT INTO d SELECT -g - 1 FROM n",
         "INSERT INTO d VALUES (-150); DELETE FROM a",
@@ -191,6 +222,41 @@ async fn rows_behind_a_wait_or_a_limit_stay_free() {
         };
         let both =
             async { tokio::join!(pair.far.ok("SELECT g FROM n ORDER BY g FOR UPDATE"), watch) };
+        tokio::time::timeout(std::time::Duration::from_secs(60), both)
+            .await
+            .expect("it waits, and goes on");
+    }
+    pair.world.end().await;
+}
+
+#[tokio::test]
+async fn rows_behind_a_wait_may_still_be_referred_to() {
+    const FREE: &str = "SELECT id FROM t WHERE id > 10 FOR KEY SHARE SKIP LOCKED";
+    const REFER: &str = "SELECT FROM t WHERE id = 10 FOR KEY SHARE";
+    const MERGE: &str = "MERGE INTO t USING generate_series(1, 20) g ON id = g
+        WHEN MATCHED THEN DELETE WHEN NOT MATCHED THEN INSERT VALUES (g)";
+    let mut pair = Pair::new(
+        "CREATE TABLE t (id int PRIMARY KEY, k int UNIQUE, v int); INSERT INTO t SELECT g, g FROM n WHERE g BETWEEN 2 AND 20",
+    )
+    .await;
+    for (first, second) in [
+        (REFER, "UPDATE t SET k = -k"),
+        (REFER, "UPDATE t SET id = -id"),
+        (REFER, "UPDATE t SET v = 1; DELETE FROM t"),
+        (REFER, MERGE),
+        ("INSERT INTO t VALUES (1)", MERGE),
+    ] {
+        pair.near.ok(&format!("BEGIN; {first}")).await;
+        let shards = pair.world.gateways[0].coordinator.shards();
+        let watch = async {
+            while shards.listed_locks(false).is_empty() {
+                tokio::task::yield_now().await;
+            }
+            assert_eq!(pair.near.ok(FREE).await.len(), 10, "{first}; {second}");
+            pair.near.ok("ROLLBACK").await;
+        };
+        let undone = format!("BEGIN; {second}; ROLLBACK");
+        let both = async { tokio::join!(pair.far.ok(&undone), watch) };
         tokio::time::timeout(std::time::Duration::from_secs(60), both)
             .await
             .expect("it waits, and goes on");

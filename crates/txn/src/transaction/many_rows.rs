@@ -5,7 +5,7 @@
 //! ```text
 //!   the first rows, as far as they lie in one shard ──all granted──► the others, all shards at once ──► what lies behind a refusal is given back
 //! ```
-//! A lock cannot be made weaker again. One that other writers may share is therefore strengthened in its order only.
+//! A lock cannot be made weaker again. That of a row is therefore strengthened only when all before it are granted.
 //! A transaction that is too large to note its locks gives none back.
 
 use super::ahead::ROWS_AHEAD;
@@ -46,18 +46,18 @@ impl Transaction {
             let shard = self.shared.shards.far_shard(&key);
             (key, shard)
         }));
-        let first = keys.iter().take_while(|it| it.1 == keys[0].1).count();
-        let (first, others) = keys.split_at(first);
-        let enough = mode.min(LockMode::NoKeyUpdate);
-        let is_weak = |(key, shard): &Placed| {
-            shard.is_some() && self.has_asked(key) && !self.holds(key, enough)
-        };
-        let others = &others[..others.iter().position(is_weak).unwrap_or(others.len())];
-        self.known.expect(first.len() + others.len());
-        for keys in [first, others] {
-            if keys.is_empty() || !Box::pin(self.lock_together(keys, mode)).await? {
-                break;
+        self.known.expect(keys.len());
+        let mut rest = &keys[..];
+        while let Some((_, shard)) = rest.first() {
+            let first = rest.iter().take_while(|it| it.1 == *shard).count();
+            let may_join = |it: &&Placed| it.1.is_none() || !self.strengthens(&it.0, mode);
+            let end = first + rest[first..].iter().take_while(may_join).count();
+            for keys in [&rest[..first], &rest[first..end]] {
+                if !keys.is_empty() && !Box::pin(self.lock_together(keys, mode)).await? {
+                    return Ok(());
+                }
             }
+            rest = &rest[end..];
         }
         Ok(())
     }
@@ -82,6 +82,12 @@ impl Transaction {
     fn is_open(&self, key: &[u8], mode: LockMode) -> bool {
         let is_locked = || mode <= LockMode::NoKeyUpdate || self.holds(key, mode);
         !(self.known.holds(key, mode) || self.buffer.writes().may_hold(key) && is_locked())
+    }
+
+    /// Whether the lock would keep out more than one that is there already. Nobody refers to a row that is missing.
+    fn strengthens(&self, key: &[u8], mode: LockMode) -> bool {
+        let row = || self.known.get(key, Some(LockMode::NoKeyUpdate));
+        self.has_asked(key) && !self.holds(key, mode) && row().is_none_or(|it| it.value.is_some())
     }
 
     /// Returns whether all were granted.

@@ -84,7 +84,7 @@ impl Change {
         joined: &[Datum],
         params: &[Datum],
     ) -> Option<(Option<Row>, Option<Row>)> {
-        let value = writer.txn.found_ahead(key, self.first_mode())??;
+        let value = writer.txn.found_ahead(key, LockMode::NoKeyUpdate)??;
         let old = target.stored_row(key, &value).ok()?;
         let new = match self.sets.is_empty() {
             true => None,

@@ -6,19 +6,22 @@ use crate::dml::DmlPlan;
 use crate::dml::prepared::{ColumnDefault, Prepared};
 use crate::dml::returning::Returning;
 use crate::dml::writer::Writer;
+use types::routine::{Event, Timing};
 use types::{Datum, Row};
 
 impl Insert {
     /// Whether each row is to be written before the next one is computed.
     ///
     /// `RETURNING currval(…)` is about the row before it, and routines see the rows before theirs. For a trigger it is enough that
-    /// those are written when it needs the session.
+    /// those are written when it needs the session. One that fires before DO UPDATE must also come before the next row's defaults and
+    /// triggers.
     pub(super) fn is_one_by_one(&self, plan: &DmlPlan, writer: &Writer<'_>) -> bool {
         let gathers = || {
             !matches!(&self.source, Source::Values(rows) if rows.len() == 1)
                 && !self.calls_routines
                 && plan.guard.is_none()
                 && writer.should_look_ahead(&plan.target)
+                && !(self.updates() && may_fire_before_update(&plan.target))
         };
         writer.ctx.queue.is_some() && !gathers()
             || plan.returned.as_ref().is_some_and(Returning::is_volatile)
@@ -49,4 +52,12 @@ impl Insert {
         let mut key = target.table.primary_key.iter().flat_map(|it| &it.columns);
         key.all(|position| !row[*position].is_null()).then_some(row)
     }
+}
+
+fn may_fire_before_update(target: &Prepared) -> bool {
+    let mut triggers = target.triggers.iter().map(|it| &it.trigger);
+    target.routing.as_ref().is_some_and(|it| it.has_triggers)
+        || triggers.any(|it| {
+            it.for_each_row && it.timing == Timing::Before && it.events.contains(&Event::Update)
+        })
 }

@@ -5,7 +5,6 @@ use crate::dml::Work;
 use crate::dml::prepared::Prepared;
 use crate::dml::writer::Writer;
 use crate::dml::writer::ahead::ROWS_AHEAD;
-use std::collections::BTreeMap;
 use txn::kv::{Key, LockMode};
 use types::{Datum, Result, Row};
 
@@ -19,18 +18,14 @@ impl Merge {
         params: &[Datum],
     ) -> Result<()> {
         let next = &next[..next.len().min(ROWS_AHEAD)];
-        let mut matched: BTreeMap<LockMode, Vec<Key>> = BTreeMap::new();
-        for (key, row) in next {
-            if let Some(Work::Change(change)) = self.action(row).map(|it| &it.work) {
-                matched
-                    .entry(change.mode())
-                    .or_default()
-                    .extend(key.clone());
-            }
-        }
-        for (mode, keys) in matched {
-            writer.txn.lock_ahead(keys, mode).await?;
-        }
+        let matched = |(key, row): &(Option<Key>, Row)| match &self.action(row)?.work {
+            Work::Change(change) => Some((key.clone()?, change.mode())),
+            _ => None,
+        };
+        // The query has locked them so.
+        let held = LockMode::NoKeyUpdate;
+        let rows = Vec::from_iter(next.iter().filter_map(matched).map(|(key, _)| key));
+        writer.txn.lock_ahead(rows, held).await?;
         let changes = Vec::from_iter(next.iter().map_while(|(key, row)| {
             let all = Vec::from_iter(params.iter().take(self.own).chain(row).cloned());
             match &self.action(row)?.work {
@@ -41,6 +36,17 @@ impl Merge {
                 Work::Merge(_) => None,
             }
         }));
-        writer.lock_changes_ahead(target, &changes).await.map(drop)
+        if !writer.lock_changes_ahead(target, &changes).await? {
+            return Ok(());
+        }
+        let mut weak = Vec::from_iter(next[..changes.len()].iter().filter_map(matched));
+        weak.retain(|(_, mode)| *mode > held);
+        for alike in Vec::from_iter(weak.chunk_by(|a, b| a.1 == b.1)) {
+            let rows = Vec::from_iter(alike.iter().map(|(key, _)| key.clone()));
+            if !writer.strengthen_ahead(&rows, alike[0].1).await? {
+                break;
+            }
+        }
+        Ok(())
     }
 }

@@ -179,6 +179,22 @@ impl Writer<'_> {
         Ok(Some(stored))
     }
 
+    /// For rows that are locked in a weaker mode, in their order. That cannot be undone, so it comes after all that can. `false`: it
+    /// has stopped at one that would have to be waited for.
+    pub async fn strengthen_ahead(&mut self, rows: &[Key], mode: LockMode) -> Result<bool> {
+        self.txn.lock_ahead(rows.to_vec(), mode).await?;
+        self.try_locks(rows, mode).await
+    }
+
+    async fn try_locks(&mut self, keys: &[Key], mode: LockMode) -> Result<bool> {
+        for key in keys {
+            if !self.txn.lock(key, mode, WaitPolicy::SkipLocked).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// For rows as they are and as they will be, either of which may be absent: the keys that come or go. `false`: one would
     /// have to be waited for, and none is kept.
     pub async fn lock_changes_ahead(
@@ -190,6 +206,7 @@ impl Writer<'_> {
         // Partitions and BEFORE triggers lock a row in this mode whichever of its keys changes.
         let locks_rekeyed = prepared.routing.is_some()
             || (prepared.triggers.iter()).any(|it| it.trigger.timing == Timing::Before);
+        let mut rows = Vec::new();
         for access in unique_accesses(prepared) {
             let mut keys = Vec::new();
             for (old, new) in changes {
@@ -204,19 +221,25 @@ impl Writer<'_> {
                 };
                 let is_rekeyed = || matches!((old, new), (Some(old), Some(new)) if !prepared.has_same_key(old, new));
                 if old_key != new_key {
-                    keys.extend(old_key.into_iter().chain(new_key));
-                } else if moves() || access == Access::Primary && locks_rekeyed && is_rekeyed() {
-                    keys.extend(old_key);
+                    keys.extend(new_key);
+                } else if !(moves() || access == Access::Primary && locks_rekeyed && is_rekeyed()) {
+                    continue;
+                }
+                match access {
+                    Access::Primary => rows.extend(old_key.filter(|it| !self.txn.holds(it, mode))),
+                    Access::Secondary(_) => keys.extend(old_key),
                 }
             }
             self.lock_keys_ahead(&keys, mode).await?;
-            for key in &keys {
-                if !self.txn.lock(key, mode, WaitPolicy::SkipLocked).await? {
-                    self.txn.unlock_since(before);
-                    return Ok(false);
-                }
+            if !self.try_locks(&keys, mode).await? {
+                self.txn.unlock_since(before);
+                return Ok(false);
             }
         }
-        Ok(true)
+        let is_granted = self.strengthen_ahead(&rows, mode).await?;
+        if !is_granted {
+            self.txn.unlock_since(before);
+        }
+        Ok(is_granted)
     }
 }
