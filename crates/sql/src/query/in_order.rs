@@ -43,9 +43,11 @@ pub(crate) fn has_waiting_call(expr: &Expr) -> bool {
     has_call(expr, ScalarFunction::waits)
 }
 
-/// Whether it has an advisory lock or `pg_sleep`.
+/// Whether it has an advisory lock or `pg_sleep`, or a subquery that has become a call and may hide one.
 pub(super) fn has_blocking_call(expr: &Expr) -> bool {
-    has_call(expr, ScalarFunction::blocks)
+    let hides =
+        |it: &Expr| matches!(it, Expr::ScalarFunction(call) if super::runs_a_query(&call.func));
+    has_call(expr, ScalarFunction::blocks) || expr.exists(|it| Ok(hides(it))).unwrap_or(true)
 }
 
 /// The names of the items that have one in a query's own select list.
@@ -274,12 +276,22 @@ fn place(plan: LogicalPlan) -> DfResult<LogicalPlan> {
         }
         other => Ok(Transformed::no(other)),
     });
+    // The binder's copies of a subquery stay equal, so that it runs and takes its locks once.
+    let mut locking: Vec<(usize, LogicalPlan, LogicalPlan)> = Vec::new();
     plan.data().and_then(|plan| {
         let placed = plan.transform_up_throughout(|node| {
             if !node.expressions().iter().any(has_waiting_call) {
                 return Ok(Transformed::no(node));
             }
-            place_node(node, &mut names).map(Transformed::yes)
+            let Some(site) = site_of_call(&node, ScalarFunction::blocks) else {
+                return place_node(node, &mut names).map(Transformed::yes);
+            };
+            if let Some((.., placed)) = locking.iter().find(|it| it.0 == site && it.1 == node) {
+                return Ok(Transformed::yes(placed.clone()));
+            }
+            let placed = place_node(node.clone(), &mut names)?;
+            locking.push((site, node, placed.clone()));
+            Ok(Transformed::yes(placed))
         });
         placed.data()
     })

@@ -33,7 +33,7 @@ use types::{Datum, Error, Result};
 pub(crate) const NAME: &str = "subquery";
 
 /// Whether a call changes what other calls give, or what is stored.
-fn acts(function: &ScalarFunction) -> bool {
+pub(super) fn acts(function: &ScalarFunction) -> bool {
     matches!(function.name, "nextval" | "setval" | "set_config" | NAME)
         || function.blocks()
         || super::in_order::is_volatile_routine(function)

@@ -417,7 +417,7 @@ impl Session {
     }
 
     /// A transaction that has changed the catalog keeps its plans apart, so that they do not replace those of other sessions.
-    /// The address tells its copy from all others, because the plans keep the copy alive.
+    /// A later copy may get the same address; [`Session::is_current`] tells their plans apart.
     fn plan_key<'t>(&self, text: &'t str) -> PlanKey<'t> {
         let own = self.working_catalog().map(|it| Arc::as_ptr(it).addr());
         PlanKey {
