@@ -523,6 +523,8 @@ impl Instance {
                             // More was dropped meanwhile.
                             Err(now) => (seen, retries) = (now, 0),
                         }
+                        // A round walks over the tombstones of all marks, so it is for many definitions.
+                        clock.sleep(position.pause_after(0, Duration::ZERO)).await;
                     }
                 }
             }

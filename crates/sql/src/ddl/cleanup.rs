@@ -32,6 +32,8 @@ pub(super) fn mark(txn: &mut Transaction, data_id: u32) -> Result<()> {
 /// hint: a new one starts at the first row.
 #[derive(Default)]
 pub struct Position {
+    /// That of the last batch. Before it lie the tombstones of many others.
+    mark: Option<Key>,
     data_id: u32,
     next: Option<Key>,
     /// The row that the last batch left for the next one.
@@ -79,8 +81,16 @@ pub async fn delete_dropped(
 ) -> Result<Option<u32>> {
     let mut txn = coordinator.begin(Isolation::ReadCommitted, false);
     txn.begin_statement(ReadScope::All).await?;
-    let page = txn.scan(dropped_spans(), false, 1, DELETE_BYTES).await?;
-    let Some((mark, _, marked_at)) = page.rows.into_iter().next() else {
+    let mut found = None;
+    for start in (position.mark.take().into_iter()).chain([dropped_spans().start]) {
+        let mut marks = dropped_spans();
+        marks.start = start;
+        found = txn.scan(marks, false, 1, DELETE_BYTES).await?.rows.pop();
+        if found.is_some() {
+            break;
+        }
+    }
+    let Some((mark, _, marked_at)) = found else {
         return Ok(None);
     };
     // A statement without a snapshot so far is not waited for: the store keeps the history for it.
@@ -125,6 +135,7 @@ pub async fn delete_dropped(
     let goes_on = rows.resume.is_some() && rows.rows.len() > 1;
     let spared = rows.rows.pop_if(|_| goes_on).map(|(key, ..)| key);
     *position = Position {
+        mark: Some(mark.clone()),
         data_id,
         next: Some(spared.clone().or(rows.resume).unwrap_or(end)),
         spared,
