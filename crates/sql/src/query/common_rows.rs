@@ -12,7 +12,6 @@
 use super::async_methods::scan_by;
 use super::binder::{Bound, OutputColumn};
 use super::errors::{external, from_datafusion};
-use super::in_order;
 use super::kernels::as_type;
 use super::memory::KeptRows;
 use super::nested::{free_references, settle};
@@ -236,10 +235,11 @@ impl QueryRows {
             .ok_or_else(|| DataFusionError::Internal("a session of another kind".into()))?;
         let (types, values) = statement.parameters();
         let plan = bind_parameters(&self.plan, types, values).map_err(external)?;
-        let plan = in_order::physical_plan(plan, state).await?;
+        let (plan, task) = super::single_rows::inner_plan(plan, state).await?;
         let shared = Begun::InBatches(Arc::new(Shared {
             name: self.name.clone(),
             plan,
+            task,
             schema: self.schema.clone(),
             rows: Mutex::default(),
             readers: Arc::default(),
@@ -299,6 +299,8 @@ impl TableProvider for QueryRows {
 pub(crate) struct Shared {
     name: String,
     plan: Arc<dyn ExecutionPlan>,
+    /// In place of that of its first reader.
+    task: Option<Arc<TaskContext>>,
     schema: SchemaRef,
     rows: Mutex<Rows>,
     readers: Arc<Readers>,
@@ -376,6 +378,7 @@ impl Rows {
         if std::mem::replace(&mut self.started, true) {
             return;
         }
+        let task = query.task.as_ref().unwrap_or(task);
         match execute_stream(query.plan.clone(), task.clone()) {
             Ok(source) => self.source = Some(source),
             Err(error) => self.failed = Some(Arc::new(error)),

@@ -12,7 +12,7 @@ use super::errors::external;
 use super::functions::broken;
 use super::in_order;
 use super::statement::Statement;
-use super::subquery_calls::{SubqueryCall, acts};
+use super::subquery_calls::SubqueryCall;
 use crate::arrow_bridge::{array_from_datums, datum_from_scalar, field, sql_type_of};
 use crate::context::StatementContext;
 use crate::direct::{DirectQuery, compile_repeated};
@@ -43,7 +43,6 @@ use datafusion::scalar::ScalarValue;
 use futures::StreamExt;
 use rustc_hash::FxHashMap;
 use std::any::Any;
-use std::borrow::Cow;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -149,18 +148,9 @@ impl NestedQuery {
         let literal = |value: &ScalarValue| Expr::Literal(value.clone(), None);
         let values: Vec<Expr> = values.iter().map(literal).collect();
         let plan = fill(self.plan.as_ref().clone(), &self.slots, &values)?;
-        let takes_turns =
-            in_order::site_of_call(&plan, acts).is_some() && in_order::may_end_early(&plan);
-        let mut state = Cow::Borrowed(state);
-        if takes_turns {
-            let config = state.config().clone().with_batch_size(1);
-            *state.to_mut().config_mut() = config;
-        }
-        let mut plan = in_order::physical_plan(plan, &state).await?;
-        if takes_turns {
-            plan = super::single_rows::before_calls(plan)?;
-        }
-        self.shaped(execute_stream(plan, state.task_ctx())?).await
+        let (plan, task) = super::single_rows::inner_plan(plan, state).await?;
+        let task = task.unwrap_or_else(|| state.task_ctx());
+        self.shaped(execute_stream(plan, task)?).await
     }
 
     /// The query's rows as one value.

@@ -190,8 +190,9 @@ impl Binder<'_> {
                 false => "subquery has too few columns",
             }));
         }
-        // It is read for each outer row, and up to three times. Calls that wait must stay where the plan around them sees them.
-        let draws = in_order::is_volatile(&bound.plan) && !in_order::is_needed(&bound.plan);
+        // It is read for each outer row, and up to three times. Sequences and routines must stay where the plan around them sees them.
+        let draws = in_order::is_volatile(&bound.plan)
+            && in_order::site_of_call(&bound.plan, |it| it.waits() && !it.blocks()).is_none();
         let bound = match draws && self.acts.is_none() {
             true => super::common_rows::table(
                 self.qualifier("compared rows"),

@@ -4,10 +4,12 @@
 //! below each step that makes calls.
 
 use super::one_input::{OneInput, Passing};
+use super::{in_order, subquery_calls};
 use crate::walk::Walk;
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult};
-use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::execution::{SendableRecordBatchStream, SessionState, TaskContext};
+use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::async_func::AsyncFuncExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{ExecutionPlan, PlanProperties, replace_children_if_necessary};
@@ -23,6 +25,23 @@ pub(super) fn before_calls(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn Execu
         _ => Ok(Transformed::no(Arc::clone(&node))),
     })
     .data()
+}
+
+/// The physical plan of a subquery or WITH query that runs by itself. If a LIMIT ends its calls, also the context that it must run in.
+pub(super) async fn inner_plan(
+    plan: LogicalPlan,
+    state: &SessionState,
+) -> Result<(Arc<dyn ExecutionPlan>, Option<Arc<TaskContext>>)> {
+    if in_order::site_of_call(&plan, subquery_calls::acts).is_none()
+        || !in_order::may_end_early(&plan)
+    {
+        return Ok((in_order::physical_plan(plan, state).await?, None));
+    }
+    let mut state = Box::new(state.clone());
+    let config = state.config().clone().with_batch_size(1);
+    *state.config_mut() = config;
+    let plan = in_order::physical_plan(plan, &state).await?;
+    Ok((before_calls(plan)?, Some(state.task_ctx())))
 }
 
 #[derive(Clone, Debug)]
