@@ -276,3 +276,30 @@ async fn a_chain_of_rows_is_followed_by_its_keys() {
     );
     pair.world.end().await;
 }
+
+#[tokio::test]
+async fn a_cascade_locks_children_parent_by_parent() {
+    let mut pair = Pair::new(
+        "CREATE TABLE p (id int PRIMARY KEY); INSERT INTO p SELECT g FROM n WHERE g <= 20;
+         CREATE TABLE a (id int PRIMARY KEY REFERENCES p ON DELETE CASCADE); INSERT INTO a TABLE p;
+         CREATE TABLE b (id int PRIMARY KEY REFERENCES p ON DELETE CASCADE); INSERT INTO b TABLE p",
+    )
+    .await;
+    pair.near
+        .ok("BEGIN; SELECT FROM b WHERE id = 10 FOR UPDATE")
+        .await;
+    let shards = pair.world.gateways[0].coordinator.shards();
+    let watch = async {
+        while shards.listed_locks(false).is_empty() {
+            tokio::task::yield_now().await;
+        }
+        let free = "SELECT id FROM a WHERE id > 10 FOR UPDATE SKIP LOCKED";
+        assert_eq!(pair.near.ok(free).await.len(), 10);
+        pair.near.ok("ROLLBACK").await;
+    };
+    let both = async { tokio::join!(pair.far.ok("DELETE FROM p"), watch) };
+    tokio::time::timeout(std::time::Duration::from_secs(60), both)
+        .await
+        .expect("it waits, and goes on");
+    pair.world.end().await;
+}

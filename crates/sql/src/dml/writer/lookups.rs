@@ -100,6 +100,12 @@ impl<'a> Writer<'a> {
             .lookups
             .iter()
             .flat_map(move |it| it.found.range(..behind).rev());
+        // Children are locked parent by parent, as in PostgreSQL: none ahead of other rows that were found, or of a trigger.
+        let is_of_parents = matches!(purpose, Some(Purpose::Parent(..)));
+        let later = (later.zip((0..behind).rev())).map_while(move |((number, found), next)| {
+            let follows = *number == next && (Some(found.0) == purpose || found.1.is_empty());
+            (is_of_parents || follows).then_some((number, found))
+        });
         let alike = later.filter(move |(_, found)| Some(found.0) == purpose);
         own.iter()
             .cloned()
