@@ -5,8 +5,8 @@
 //!             └► the slot's transactions, several to a commit ─────┴─► Applier ─► INSERT, UPDATE, DELETE
 //! ```
 //!
-//! A subscription is a row ([`stored`]). While it is enabled, it names a job ([`crate::jobs`]), whose owner does the work
-//! ([`worker`]). Each ALTER names a new job, so a worker never sees its subscription change: it only finds that it is not wanted.
+//! A subscription is a row (`stored`). While it is enabled, it names a job ([`crate::jobs`]), whose owner does the work
+//! (`worker`). Each ALTER names a new job, so a worker never sees its subscription change: it only finds that it is not wanted.
 //!
 //! # What it guarantees
 //! - **A transaction of the publisher is applied once, whole and in order.** Its rows commit with the subscription's position, and only
@@ -17,7 +17,7 @@
 //! - **A table is written with the rights of its owner**, whose triggers, defaults and constraints are evaluated.
 //!
 //! # What it does not do
-//! It receives no definitions, and resolves no conflicts: that is [`crate::replicated`].
+//! It receives no definitions, and resolves no conflicts: that is `replicated`.
 
 mod applier;
 pub(crate) mod options;
