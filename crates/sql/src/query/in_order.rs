@@ -173,8 +173,12 @@ pub(super) fn is_acting(condition: &Expr) -> bool {
 }
 
 /// Whether a query has such a condition, or one above a select list that takes locks, outside of the subqueries in its expressions.
+/// A LATERAL query that takes locks counts as one.
 pub(crate) fn has_acting_filter(plan: &LogicalPlan) -> bool {
     let is_filter = |node: &LogicalPlan| {
+        if let Some((_, query, _)) = super::nested::lateral_join_of(node) {
+            return Ok(has_acting_filter(query) || plan_has_call(query, |it| it.blocks()));
+        }
         Ok(
             matches!(node, LogicalPlan::Filter(it) if is_acting(&it.predicate) || !blocking_items(&it.input).is_empty()),
         )
