@@ -111,6 +111,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The newest good backup is {{ $value | humanizeDuration }} old."
+      - alert: PhantomDBSubscriptionStopped
+        expr: max by (database, name) (phantomdb_subscription_enabled == 0 or delta(phantomdb_subscription_errors[5m]) > 0)
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Subscription {{ $labels.name }} is disabled or keeps failing, and its publisher's log grows. See phantom.subscriptions."
       - alert: PhantomDBPanics
         expr: increase(phantomdb_panics_total[15m]) > 0
         labels: { severity: warning }

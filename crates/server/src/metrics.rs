@@ -1,9 +1,9 @@
 //! Metrics of the process and of its connections, in Prometheus' text form.
 
-mod backups;
 pub(crate) mod gauges;
+mod of_cluster;
 
-pub use backups::BackupMetrics;
+pub use of_cluster::ClusterMetrics;
 
 use crate::usage::latency::Timed;
 use membership::facts::NodeFacts;

@@ -17,7 +17,7 @@ use crate::config::{Config, LoopbackAuth};
 use crate::event_feed::EventFeed;
 use crate::http::{self, MoreMetrics, Pages, Readiness};
 use crate::listener::{self, Listener, SocketFile, socket_path};
-use crate::metrics::{self, BackupMetrics, ProcessMetrics, WireMetrics};
+use crate::metrics::{self, ClusterMetrics, ProcessMetrics, WireMetrics};
 use crate::open_files::{self, Shares};
 use crate::otlp::{self, Exporter};
 use crate::panics::{self, vital};
@@ -533,11 +533,11 @@ async fn bind(address: SocketAddr) -> Result<TcpListener, StartError> {
 
 fn more_metrics(instance: &Arc<Instance>, expiries: Expiries) -> MoreMetrics {
     let instance = Arc::clone(instance);
-    let backups = Arc::new(BackupMetrics::new(Arc::clone(&instance)));
+    let of_cluster = Arc::new(ClusterMetrics::new(Arc::clone(&instance)));
     Arc::new(move || {
         let lines = instance.statement_metrics() + &expiries.metrics();
-        let backups = Arc::clone(&backups);
-        Box::pin(async move { lines + &backups.lines().await })
+        let of_cluster = Arc::clone(&of_cluster);
+        Box::pin(async move { lines + &of_cluster.lines().await })
     })
 }
 

@@ -166,6 +166,11 @@ async fn an_error_stops_at_its_transaction_and_no_change_is_lost_silently() {
         new.text("SELECT state FROM phantom.subscriptions").await,
         "disabled"
     );
+    for (name, value) in [("enabled", 0.0), ("errors", 1.0)] {
+        let name = format!("phantomdb_subscription_{name}{{database=\"phantom\",name=\"s\"}}");
+        let shown = crate::node::eventually(&name, || new.node.as_ref()?.try_metric(&name));
+        assert_eq!(shown.min(1.0), value, "{name}");
+    }
     let skip =
         |at| format!("ALTER SUBSCRIPTION s SKIP (lsn = '{at}'); ALTER SUBSCRIPTION s ENABLE");
     new.run(&skip(failed)).await;

@@ -22,6 +22,7 @@
 mod applier;
 pub(crate) mod options;
 pub(crate) mod publisher;
+mod standing;
 pub(crate) mod stored;
 mod stream;
 mod target;
@@ -29,4 +30,5 @@ pub(crate) mod views;
 pub(crate) mod worker;
 
 pub use publisher::{Connector, PublisherConnection};
+pub use standing::Standing;
 pub(crate) use target::{qualified, relation_named, table_named};

@@ -11,7 +11,7 @@ use crate::context::ReadView;
 use crate::json_rows;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use txn::kv::Key;
+use txn::kv::{Key, Span};
 use types::{Result, key};
 
 /// Just below that of streams between clusters.
@@ -103,8 +103,12 @@ pub(crate) fn key_of(database: ObjectId, name: &str) -> Key {
     )
 }
 
+pub(super) fn span() -> Span {
+    span_of(&json_rows::key(DATA_ID, SUBSCRIPTIONS, &[]))
+}
+
 /// Of all databases.
 pub(crate) async fn all(view: &ReadView) -> Result<Vec<Subscription>> {
-    let rows = json_rows::all(view, span_of(&json_rows::key(DATA_ID, SUBSCRIPTIONS, &[]))).await?;
+    let rows = json_rows::all(view, span()).await?;
     Ok(rows.into_iter().map(|(_, it, _)| it).collect())
 }

@@ -1,8 +1,9 @@
-//! How the cluster's backups stand, and the ids that they need too. Every node tells the same, read from the cluster when it is asked.
+//! How the cluster's backups, subscriptions and ids stand. Every node tells the same, read from the cluster when it is asked.
 
 use super::gauges::{Labels, write_gauge};
 use sql::backup::Standing;
 use sql::instance::Instance;
+use sql::subscriptions;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
@@ -15,9 +16,10 @@ const IDS: (&str, &str) = (
     "The share of the cluster's object ids and data ids that is used",
 );
 
-type Value = fn(&Standing) -> Option<f64>;
+/// Name, help and value.
+type Gauge<T> = (&'static str, &'static str, fn(&T) -> Option<f64>);
 
-const GAUGES: [(&str, &str, Value); 6] = [
+const BACKUPS: [Gauge<Standing>; 6] = [
     (
         "phantomdb_backup_last_success_timestamp_seconds",
         "The moment that the newest good backup holds; 0 if there is none",
@@ -48,16 +50,39 @@ const GAUGES: [(&str, &str, Value); 6] = [
     }),
 ];
 
+const SUBSCRIPTIONS: [Gauge<subscriptions::Standing>; 4] = [
+    (
+        "phantomdb_subscription_enabled",
+        "1 if the subscription is enabled",
+        |it| Some(it.is_enabled.into()),
+    ),
+    (
+        "phantomdb_subscription_errors",
+        "Failures of its copies and changes since it was made",
+        |it| Some(it.errors as f64),
+    ),
+    (
+        "phantomdb_subscription_missing_rows",
+        "Updates and deletions that found no row",
+        |it| Some(it.missing_rows as f64),
+    ),
+    (
+        "phantomdb_subscription_last_commit_timestamp_seconds",
+        "When the publisher committed the last transaction that is applied",
+        |it| it.commit_micros.map(seconds),
+    ),
+];
+
 /// See the module.
-pub struct BackupMetrics {
+pub struct ClusterMetrics {
     instance: Arc<Instance>,
     /// Anybody may ask for metrics: one reads at a time.
     turn: Mutex<()>,
 }
 
-impl BackupMetrics {
+impl ClusterMetrics {
     pub fn new(instance: Arc<Instance>) -> Self {
-        BackupMetrics {
+        ClusterMetrics {
             instance,
             turn: Mutex::new(()),
         }
@@ -67,11 +92,12 @@ impl BackupMetrics {
         let read = async {
             let _turn = self.turn.lock().await;
             let ids = self.instance.ids.used_shares();
-            futures::future::try_join(self.instance.backup_standings(), ids).await
+            let subscriptions = self.instance.subscription_standings();
+            futures::future::try_join3(self.instance.backup_standings(), subscriptions, ids).await
         };
         let mut page = String::new();
         match tokio::time::timeout(READ_TIMEOUT, read).await {
-            Ok(Ok((standings, ids))) => {
+            Ok(Ok((backups, subscriptions, ids))) => {
                 write_gauge(
                     &mut page,
                     IDS,
@@ -79,12 +105,21 @@ impl BackupMetrics {
                     |it| vec![("kind", it.0)],
                     |it| Some(it.1),
                 );
-                for (name, help, value) in GAUGES {
-                    write_gauge(&mut page, (name, help), &standings, labels, value);
+                for (name, help, value) in BACKUPS {
+                    write_gauge(&mut page, (name, help), &backups, labels, value);
+                }
+                for (name, help, value) in SUBSCRIPTIONS {
+                    write_gauge(
+                        &mut page,
+                        (name, help),
+                        &subscriptions,
+                        |it| vec![("database", &it.database), ("name", &it.name)],
+                        value,
+                    );
                 }
             }
-            Ok(Err(error)) => tracing::debug!(%error, "no metrics of backups"),
-            Err(_) => tracing::debug!("no metrics of backups within {READ_TIMEOUT:?}"),
+            Ok(Err(error)) => tracing::debug!(%error, "no metrics of the cluster"),
+            Err(_) => tracing::debug!("no metrics of the cluster within {READ_TIMEOUT:?}"),
         }
         page
     }
