@@ -55,6 +55,7 @@ impl WireTarget {
                     tls: None,
                     insecure: false,
                     loopback_auth: Default::default(),
+                    rules: None,
                     max_message_bytes: MAX_MESSAGE_BYTES,
                     slots: Arc::new(Semaphore::new(SLOTS)),
                     metrics: WireMetrics::default(),

@@ -7,6 +7,7 @@ use crate::operate::workload::{SessionCommand, StatementCommand, TableCommand};
 use crate::proxy::limits::MAX_SESSIONS;
 use crate::proxy::node_tls::NodeTlsMode;
 use crate::scaling::ScaleWith;
+use crate::wire::proxy_protocol::TrustedProxies;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use std::path::PathBuf;
 
@@ -96,7 +97,7 @@ A folder that is in use keeps its cluster. Two clusters never become one.
 
 Clients on this machine need no password, unless --loopback-auth says so. Another listen address than a
 loopback one needs TLS, and certificates for clients or a role with a password (CREATE ROLE ann LOGIN
-PASSWORD '…'); or --insecure. Files of certificates and keys are read again when they change.")]
+PASSWORD '…'); or --hba-file; or --insecure. Files of certificates and keys are read again when they change.")]
 pub struct StartArgs {
     /// Folder of the data; made if it is not there [default: ./phantomdb-data]
     #[arg(long, value_name = "DIR", env = "PHANTOMDB_DATA")]
@@ -194,7 +195,19 @@ pub struct StartArgs {
     #[arg(long, value_enum, value_name = "WHAT", env = "PHANTOMDB_LOOPBACK_AUTH")]
     pub loopback_auth: Option<LoopbackAuth>,
 
-    /// Let everybody in without a password, from any machine
+    /// A pg_hba.conf, whose rules alone then decide on logins; read again on SIGHUP and pg_reload_conf()
+    #[arg(long, value_name = "FILE", env = "PHANTOMDB_HBA_FILE")]
+    pub hba_file: Option<PathBuf>,
+
+    /// A pg_ident.conf with the maps of --hba-file
+    #[arg(long, value_name = "FILE", env = "PHANTOMDB_IDENT_FILE")]
+    pub ident_file: Option<PathBuf>,
+
+    /// Load balancers, such as 10.0.0.7,10.0.1.0/24, whose connections must begin with the client's address (PROXY protocol)
+    #[arg(long, value_name = "NETWORKS", env = "PHANTOMDB_TRUSTED_PROXIES")]
+    pub trusted_proxies: Option<TrustedProxies>,
+
+    /// Let any machine act as a node, and without --hba-file let everybody in without a password
     #[arg(long)]
     pub insecure: bool,
 
@@ -671,6 +684,10 @@ pub struct ProxyArgs {
     /// Certificates, a PEM file, that nodes' certificates must be signed with; makes TLS a must
     #[arg(long, value_name = "FILE")]
     pub node_ca: Option<PathBuf>,
+
+    /// Tell the nodes each client's address (PROXY protocol); they must have this proxy in --trusted-proxies
+    #[arg(long)]
+    pub proxy_protocol: bool,
 
     /// Let everybody in without a password, from any machine
     #[arg(long)]

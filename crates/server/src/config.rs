@@ -8,6 +8,7 @@ use crate::discovery::settings::{
 use crate::logging::{LogFormat, LogOutput};
 use crate::rpc::tls::CA_CERTIFICATE;
 use crate::scaling::ScaleWith;
+use crate::wire::proxy_protocol::TrustedProxies;
 use serde::Deserialize;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -75,6 +76,10 @@ pub struct Config {
     /// The authorities whose certificates are logins, a PEM file.
     pub tls_client_ca: Option<PathBuf>,
     pub loopback_auth: LoopbackAuth,
+    /// Rules for logins, and their maps.
+    pub hba_file: Option<PathBuf>,
+    pub ident_file: Option<PathBuf>,
+    pub trusted_proxies: TrustedProxies,
     pub insecure: bool,
     /// Stop when the standard input ends.
     pub until_stdin_ends: bool,
@@ -119,6 +124,9 @@ struct File {
     tls_key: Option<PathBuf>,
     tls_client_ca: Option<PathBuf>,
     loopback_auth: Option<LoopbackAuth>,
+    hba_file: Option<PathBuf>,
+    ident_file: Option<PathBuf>,
+    trusted_proxies: Option<TrustedProxies>,
     insecure: Option<bool>,
     log: Option<String>,
     log_format: Option<LogFormat>,
@@ -159,6 +167,12 @@ pub enum ConfigError {
     ClientsWithoutTls,
     #[error("--insecure lets everybody in, and --loopback-auth password does not")]
     InsecureWithPasswords,
+    #[error(
+        "--hba-file takes the place of --loopback-auth: write rules for 127.0.0.1/32 and ::1/128"
+    )]
+    RulesWithLoopbackAuth,
+    #[error("--ident-file needs --hba-file")]
+    MapsWithoutRules,
     #[error("{0} must be at least {1}")]
     TooSmall(&'static str, &'static str),
     #[error("--sql-addr must be an address; only --http-addr may be none")]
@@ -232,6 +246,8 @@ impl Config {
             Some(file) => Some(file).filter(|file| file.as_os_str() != "none"),
             None => certs_dir.as_ref().map(|it| it.join(CA_CERTIFICATE)),
         };
+        // SHOW tells them to programs in other folders.
+        let absolute = |path: PathBuf| std::path::absolute(&path).unwrap_or(path);
         let config = Config {
             data: args
                 .data
@@ -291,6 +307,10 @@ impl Config {
             loopback_auth: args
                 .loopback_auth
                 .or(file.loopback_auth)
+                .unwrap_or_default(),
+            hba_file: args.hba_file.clone().or(file.hba_file).map(absolute),
+            ident_file: args.ident_file.clone().or(file.ident_file).map(absolute),
+            trusted_proxies: (args.trusted_proxies.clone().or(file.trusted_proxies))
                 .unwrap_or_default(),
             insecure: args.insecure || file.insecure.unwrap_or(false),
             until_stdin_ends: args.until_stdin_ends,
@@ -359,6 +379,12 @@ impl Config {
         }
         if self.insecure && self.loopback_auth == LoopbackAuth::Password {
             return Err(ConfigError::InsecureWithPasswords);
+        }
+        if self.hba_file.is_some() && self.loopback_auth == LoopbackAuth::Password {
+            return Err(ConfigError::RulesWithLoopbackAuth);
+        }
+        if self.ident_file.is_some() && self.hba_file.is_none() {
+            return Err(ConfigError::MapsWithoutRules);
         }
         if self.max_connections == 0 {
             return Err(ConfigError::TooSmall("max-connections", "1"));

@@ -23,6 +23,7 @@ pub mod demo;
 pub mod discovery;
 pub mod env;
 pub mod event_feed;
+pub mod hba;
 pub mod http;
 pub mod listener;
 pub mod logging;

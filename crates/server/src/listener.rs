@@ -8,6 +8,7 @@ use crate::compute::Compute;
 use crate::open_files::Shares;
 use crate::phase::Phase;
 use crate::tls::{Renewed, Tls};
+use crate::wire::proxy_protocol::TrustedProxies;
 use crate::wire::socket::{Socket, prepare_for_client};
 use crate::wire::{WireServer, connection};
 use std::net::SocketAddr;
@@ -30,6 +31,7 @@ const START_PATIENCE: Duration = Duration::from_secs(5);
 pub struct Listener {
     pub tcp: TcpListener,
     pub unix: Option<SocketFile>,
+    pub proxies: TrustedProxies,
 }
 
 impl Listener {
@@ -39,13 +41,16 @@ impl Listener {
         let sockets = Arc::new(Semaphore::new(Shares::of_process().starting));
         loop {
             let socket = Arc::clone(&sockets).acquire_owned().await;
-            let Ok((stream, peer)) = self.accept().await else {
+            let Ok((mut stream, peer)) = self.accept().await else {
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             };
             let tls = peer.and(tls).map(Renewed::current);
+            let proxies = self.proxies.clone();
             tokio::spawn(async move {
-                connection::put_off(stream, tls).await;
+                if proxies.client(&mut stream, peer).await.is_ok() {
+                    connection::put_off(stream, tls).await;
+                }
                 drop(socket);
             });
         }
@@ -91,7 +96,7 @@ pub async fn serve(
             Some(_) = connections.join_next() => continue,
             accepted = listener.accept() => accepted,
         };
-        let (stream, peer) = match accepted {
+        let (mut stream, peer) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
                 tracing::warn!(%error, "a connection could not be accepted");
@@ -105,7 +110,11 @@ pub async fn serve(
         };
         let (server, phase) = (Arc::clone(&server), each.clone());
         let now = *phase.borrow();
+        let proxies = listener.proxies.clone();
         connections.spawn(compute.clone().roam(async move {
+            let Ok(peer) = proxies.client(&mut stream, peer).await else {
+                return;
+            };
             match now {
                 Phase::Serving => connection::serve(stream, peer, server, phase).await,
                 leaving => connection::turn_away(stream, peer, &server, leaving).await,
@@ -120,11 +129,13 @@ pub async fn serve(
                 ended = connections.join_next() => if ended.is_none() {
                     break;
                 },
-                Ok((stream, peer)) = listener.accept() => {
+                Ok((mut stream, peer)) = listener.accept() => {
                     if let Ok(socket) = Arc::clone(&sockets).try_acquire_owned() {
-                        let server = Arc::clone(&server);
+                        let (server, proxies) = (Arc::clone(&server), listener.proxies.clone());
                         tokio::spawn(async move {
-                            connection::turn_away(stream, peer, &server, Phase::Stopping).await;
+                            if let Ok(peer) = proxies.client(&mut stream, peer).await {
+                                connection::turn_away(stream, peer, &server, Phase::Stopping).await;
+                            }
                             drop(socket);
                         });
                     }

@@ -4,7 +4,7 @@
 //! config ─► folder locked, log replayed ─► SQL instance ─► listeners ─► one line: ready
 //! SIGTERM, SIGINT ─► no more accepts ─► idle sessions told (57P01), statements finish (bounded)
 //!                 ─► store synced ─► exit 0
-//! SIGHUP ─► the log file is opened again
+//! SIGHUP ─► the log file is opened again, the rules for logins are read again
 //! store failed (a disk that lies or breaks) ─► the same, with the reason and exit 1
 //! a vital task panics (`panics`) ─► exit 1 at once
 //! ```
@@ -15,6 +15,7 @@ use crate::cluster_views::ClusterViews;
 use crate::compute::{self, Compute};
 use crate::config::{Config, LoopbackAuth};
 use crate::event_feed::EventFeed;
+use crate::hba::RuleFiles;
 use crate::http::{self, MoreMetrics, Pages, Readiness};
 use crate::listener::{self, Listener, SocketFile, socket_path};
 use crate::metrics::{self, ClusterMetrics, ProcessMetrics, WireMetrics};
@@ -79,6 +80,8 @@ pub enum StartError {
     Tls(#[from] TlsError),
     #[error("{0}")]
     Exposed(String),
+    #[error("cannot use the rules for logins: {0}")]
+    Rules(String),
     #[error("the node stops because its store failed: {}", with_hint(.0))]
     StoreFailed(types::Error),
     #[error(
@@ -152,6 +155,7 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
         )?),
         None => None,
     };
+    let rules = load_rules(&config)?;
     for address in exposed_addresses(&config) {
         if tls.is_none() && !config.insecure {
             return Err(StartError::Exposed(exposed(
@@ -221,12 +225,16 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
         )));
     }
     let exporter = otlp.map(|it| Exporter::start(it, &instance, store.identity().store));
+    if let Some(rules) = rules.clone() {
+        instance.log_in_by(rules);
+    }
     let server = Arc::new(WireServer {
         instance: Arc::clone(&instance),
         engine,
         tls,
         insecure: config.insecure,
         loopback_auth: config.loopback_auth,
+        rules,
         max_message_bytes: config.max_message_bytes,
         slots: Arc::new(Semaphore::new(config.max_connections)),
         metrics: WireMetrics::default(),
@@ -418,6 +426,8 @@ async fn open(
     let doors = Doors {
         port: listening.sql.port(),
         has_tls: config.tls.is_some(),
+        hba_file: (config.hba_file.as_ref()).map(|it| it.display().to_string()),
+        ident_file: (config.ident_file.as_ref()).map(|it| it.display().to_string()),
         socket_folder: (config.socket_dir.as_ref()).map(|it| it.display().to_string()),
     };
     let of_store = crate::env::of_store(&env, compute.clone());
@@ -506,14 +516,19 @@ async fn left_cluster(
 
 async fn bind_sql(config: &Config) -> Result<Listener, StartError> {
     let tcp = bind(config.sql_addr).await?;
+    let proxies = config.trusted_proxies.clone();
     let Some(folder) = &config.socket_dir else {
-        return Ok(Listener { tcp, unix: None });
+        return Ok(Listener {
+            tcp,
+            unix: None,
+            proxies,
+        });
     };
     let path = socket_path(folder, tcp.local_addr()?.port());
     let bound = SocketFile::bind(&path).await;
     let path = path.display().to_string();
     let unix = Some(bound.map_err(|source| StartError::Socket { path, source })?);
-    Ok(Listener { tcp, unix })
+    Ok(Listener { tcp, unix, proxies })
 }
 
 /// The port for other nodes. If nobody asked for one, another will do when it is taken: nodes tell each other
@@ -597,11 +612,21 @@ pub(crate) fn reachable(address: SocketAddr) -> SocketAddr {
     }
 }
 
+fn load_rules(config: &Config) -> Result<Option<Arc<RuleFiles>>, StartError> {
+    let Some(file) = &config.hba_file else {
+        return Ok(None);
+    };
+    let rules = RuleFiles::load(file, config.ident_file.as_deref()).map_err(StartError::Rules)?;
+    Arc::clone(&rules).reload_on_hangup()?;
+    Ok(Some(rules))
+}
+
+/// Those that other machines can reach, if no rules say what is asked of them.
 fn exposed_addresses(config: &Config) -> impl Iterator<Item = SocketAddr> {
     [Some(config.sql_addr), config.http_addr]
         .into_iter()
         .flatten()
-        .filter(|address| !is_loopback(address.ip()))
+        .filter(|address| config.hba_file.is_none() && !is_loopback(address.ip()))
 }
 
 const LOCKED_OUT: &str = "with --loopback-auth password nobody could log in: no role has a password.\n\
@@ -611,7 +636,7 @@ fn exposed(address: SocketAddr, lack: &str) -> String {
     format!(
         "refusing to listen on {address}, which other machines can reach: {lack}.\n\
          Hint: start on 127.0.0.1, CREATE ROLE … LOGIN PASSWORD '…' there, then start with \
-         --tls-cert and --tls-key. Or give --insecure to let everybody in without a password."
+         --tls-cert and --tls-key. Or write rules into a --hba-file. Or give --insecure to let everybody in without a password."
     )
 }
 

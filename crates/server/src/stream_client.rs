@@ -3,7 +3,7 @@
 //! An address is a URL of libpq, with one or more hosts. They are tried side by side, each a moment after the one before, so that a
 //! silent one costs little.
 
-use crate::proxy::node_tls::{NodeTls, NodeTlsMode};
+use crate::proxy::node_tls::{NodeTls, NodeTlsMode, Preface};
 use bytes::Bytes;
 use futures::future::{BoxFuture, select_ok};
 use replication::protocol::{Dialer, Side};
@@ -152,7 +152,10 @@ impl Address {
 
 impl Connection {
     async fn open(config: &Config, tls: &NodeTls, host: &str) -> Result<Connection> {
-        let stream = tls.dial(host).await.map_err(|it| unreachable(host, it))?;
+        let stream = tls
+            .dial(host, Preface::None)
+            .await
+            .map_err(|it| unreachable(host, it))?;
         let (client, connection) = config.connect_raw(stream, NoTls).await.map_err(failure)?;
         let mut driver = JoinSet::new();
         // The client hears of an error.

@@ -272,6 +272,16 @@ pub(crate) async fn localities(ctx: &StatementContext) -> Result<Vec<Locality>> 
     Ok(nodes.iter().filter_map(staying).collect())
 }
 
+/// Whether the node is known to be decommissioned.
+pub(crate) async fn has_left(instance: &crate::instance::Instance, node: types::StoreId) -> bool {
+    let Some(cluster) = instance.cluster.get() else {
+        return false;
+    };
+    let is_member = |row: &Row| matches!(&row[..], [Datum::Int8(id), Datum::Text(state), ..] if *id as u64 == node.0 && &**state != "decommissioned");
+    let nodes = cluster.rows(View::Nodes).await;
+    nodes.is_ok_and(|nodes| !nodes.iter().any(is_member))
+}
+
 /// The views as tables. A node that knows of no cluster shows them empty.
 pub(crate) fn tables() -> impl Iterator<Item = VirtualTable> {
     let oids = FIRST_OID..;

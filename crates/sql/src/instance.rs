@@ -79,12 +79,14 @@ pub struct InstanceOptions {
     pub doors: Doors,
 }
 
-/// How clients reach the node, as the settings `port`, `ssl` and `unix_socket_directories` show it; the host sees to it.
+/// How clients reach the node, as settings such as `port` and `ssl` show it; the host sees to it.
 #[derive(Clone, Debug, Default)]
 pub struct Doors {
     pub port: u16,
     pub has_tls: bool,
     pub socket_folder: Option<String>,
+    pub hba_file: Option<String>,
+    pub ident_file: Option<String>,
 }
 
 impl Default for InstanceOptions {
@@ -151,6 +153,8 @@ pub struct Instance {
     pub(crate) connector: OnceLock<Arc<dyn crate::subscriptions::Connector>>,
     /// The way to backups; set once.
     pub(crate) locations: OnceLock<Arc<dyn crate::backup::Locations>>,
+    /// See [`Instance::log_in_by`].
+    pub(crate) login_files: OnceLock<Arc<dyn crate::access::logins::LoginFiles>>,
     /// Where spans go; set once. Without it nothing is traced.
     pub(crate) collector: OnceLock<Arc<dyn types::trace::Collector>>,
     /// The temporary schemas of this instance's sessions.
@@ -188,7 +192,7 @@ struct SessionEntry {
 #[derive(Clone, Debug)]
 pub struct RoleAuth {
     pub can_login: bool,
-    /// SCRAM-SHA-256 verifier in PostgreSQL's text form.
+    /// SCRAM-SHA-256 verifier or MD5 hash, in PostgreSQL's text form.
     pub verifier: Option<String>,
 }
 
@@ -237,6 +241,7 @@ impl Instance {
             dialer: OnceLock::new(),
             connector: OnceLock::new(),
             locations: OnceLock::new(),
+            login_files: OnceLock::new(),
             collector: OnceLock::new(),
             temporary_schemas: Mutex::default(),
             cluster: OnceLock::new(),
@@ -421,7 +426,7 @@ impl Instance {
         true
     }
 
-    /// What SCRAM needs to know of a role; `None` if there is none of that name.
+    /// What a login needs to know of a role; `None` if there is none of that name.
     pub async fn role_password(&self, user: &str) -> Result<Option<RoleAuth>> {
         self.see_definitions().await?;
         let catalog = self.catalog.current();

@@ -58,6 +58,8 @@ enum Question {
     /// Advisory locks have a new lease.
     Reclaim,
     Monitor(Ask),
+    /// The rules for logins are to be read again.
+    Reload,
     /// A client's cancel request.
     Cancel {
         pid: i32,
@@ -131,6 +133,25 @@ impl Instance {
         self.ask_all(Question::Monitor(ask), PATIENCE).await.report
     }
 
+    /// Has all nodes read their rules for logins again. Returns those that may not have, and why.
+    pub(crate) async fn reload_everywhere(&self) -> Vec<(u64, String)> {
+        let peers = self.peers.get();
+        let own = peers.map_or(0, |it| it.own_node().0);
+        let own = self.reload_login_files().err().map(|why| (own, why));
+        let others = peers.map_or_else(Vec::new, |it| it.other_nodes());
+        let asked = others.into_iter().map(|node| async move {
+            let why = match self.call_peer(node, Question::Reload.request()).await {
+                // A release that does not know the question has no such files.
+                Some(answer) => serde_json::from_slice::<Survey>(&answer).ok()?.failure?,
+                None if crate::cluster::has_left(self, node).await => return None,
+                None => "it does not answer".to_owned(),
+            };
+            Some((node.0, why))
+        });
+        let others = join_all(asked).await.into_iter().flatten();
+        own.into_iter().chain(others).collect()
+    }
+
     /// [`Instance::signal`] at the node that has the session.
     pub(crate) async fn signal_anywhere(&self, pid: i32, ends: bool) {
         if !self.signal(pid, ends) {
@@ -169,6 +190,12 @@ impl Instance {
             Question::Monitor(ask) => {
                 return Survey {
                     report: self.report(ask),
+                    ..Survey::default()
+                };
+            }
+            Question::Reload => {
+                return Survey {
+                    failure: self.reload_login_files().err(),
                     ..Survey::default()
                 };
             }

@@ -1,4 +1,4 @@
-//! From an address to a session: a socket, TLS if both sides want it, and SCRAM if the server asks.
+//! From an address to a session: a socket, TLS if both sides want it, and a proof of the password if the server asks.
 
 use super::connection::{Connection, Wire};
 use super::settings::{Binding, SslMode};
@@ -10,6 +10,7 @@ use crate::wire::stream::Stream;
 use bytes::BytesMut;
 use console::Term;
 use fallible_iterator::FallibleIterator;
+use postgres_protocol::authentication::md5_hash;
 use postgres_protocol::authentication::sasl::{
     ChannelBinding, SCRAM_SHA_256, SCRAM_SHA_256_PLUS, ScramSha256,
 };
@@ -125,7 +126,23 @@ async fn open_at(settings: &Settings, host: &Host) -> Result<Connection, Failure
             let may_bind = offer.mechanisms().any(|it| Ok(it == SCRAM_SHA_256_PLUS))?;
             prove(&mut wire, settings, host, may_bind).await?
         }
-        _ => return Err(refusal("the server asks for another proof than SCRAM")),
+        // No weaker proof is given to a server that was to prove itself.
+        _ if settings.channel_binding == Binding::Require => false,
+        Message::AuthenticationMd5Password(challenge) => {
+            let (user, password) = (settings.user.as_bytes(), password(settings, host)?);
+            let hash = md5_hash(user, password.as_bytes(), challenge.salt());
+            wire.send(|out| frontend::password_message(hash.as_bytes(), out))
+                .await?;
+            let Message::AuthenticationOk = receive(&mut wire).await? else {
+                return Err(refusal("the server asks for a second proof"));
+            };
+            false
+        }
+        _ => {
+            return Err(refusal(
+                "the server asks for another proof than SCRAM or MD5",
+            ));
+        }
     };
     if settings.channel_binding == Binding::Require && !is_bound {
         return Err(refusal(UNBOUND));
@@ -158,9 +175,7 @@ async fn prove(
         Some(_) => (SCRAM_SHA_256, ChannelBinding::unrequested()),
         None => (SCRAM_SHA_256, ChannelBinding::unsupported()),
     };
-    let password = settings.password.clone();
-    let password = password.or_else(|| passfile::password(settings, host));
-    let mut scram = ScramSha256::new(password.ok_or(Failure::NoPassword)?.as_bytes(), binding);
+    let mut scram = ScramSha256::new(password(settings, host)?.as_bytes(), binding);
     let out_of_turn = || refusal("the server does not follow SCRAM");
     wire.send(|out: &mut BytesMut| {
         frontend::sasl_initial_response(mechanism, scram.message(), out)
@@ -180,6 +195,11 @@ async fn prove(
         Message::AuthenticationOk => Ok(mechanism == SCRAM_SHA_256_PLUS),
         _ => Err(out_of_turn()),
     }
+}
+
+fn password(settings: &Settings, host: &Host) -> Result<String, Failure> {
+    let given = settings.password.clone();
+    (given.or_else(|| passfile::password(settings, host))).ok_or(Failure::NoPassword)
 }
 
 async fn receive(wire: &mut Wire) -> Result<Message, Failure> {

@@ -2,17 +2,18 @@
 //!
 //! Tokens live in the memory of the node that gave them, which keeps only their hashes.
 
+use crate::wire::scram::wrong_password;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
+use sql::access::md5_password;
 use sql::ddl::scram::{self, Verifier};
-use sql::instance::Instance;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
-use types::{Error, Result, SqlState};
+use types::Result;
 
 /// How long a token is good: a working day.
 const LIFETIME: Duration = Duration::from_secs(8 * 3600);
@@ -49,11 +50,22 @@ impl Default for Logins {
 
 impl Logins {
     /// The role's verifier, if the password fits it. A role that does not exist takes as long, and gets the same error.
-    pub async fn prove(&self, instance: &Instance, user: &str, password: String) -> Result<String> {
+    pub async fn prove(
+        &self,
+        user: &str,
+        stored: Option<String>,
+        password: String,
+    ) -> Result<String> {
         let turn = Arc::clone(&self.checks).acquire_owned().await;
-        let stored = verifier(instance, user).await?;
+        let as_md5 = hash(md5_password::of(&password, user).as_bytes());
         let checking = tokio::task::spawn_blocking(move || {
             let _turn = turn;
+            if stored
+                .as_ref()
+                .is_some_and(|it| hash(it.as_bytes()) == as_md5)
+            {
+                return stored;
+            }
             let known = stored.as_deref().and_then(Verifier::parse);
             let known = known.filter(|known| known.iterations <= MAX_ITERATIONS);
             let made = match &known {
@@ -64,12 +76,11 @@ impl Logins {
             // How long a comparison of hashes takes says nothing of the keys.
             stored.filter(|_| hash(&made.stored_key) == hash(&known.stored_key))
         });
-        checking.await.ok().flatten().ok_or_else(|| {
-            Error::new(
-                SqlState::INVALID_PASSWORD,
-                format!("password authentication failed for user \"{user}\""),
-            )
-        })
+        checking
+            .await
+            .ok()
+            .flatten()
+            .ok_or_else(|| wrong_password(user))
     }
 
     /// A new token.
@@ -101,14 +112,6 @@ impl Logins {
     pub fn remove(&self, token: &str) {
         self.by_hash.lock().remove(&hash(token.as_bytes()));
     }
-}
-
-/// What a password of the role has to fit now. `None`: none does.
-pub async fn verifier(instance: &Instance, user: &str) -> Result<Option<String>> {
-    let role = instance.role_password(user).await?;
-    Ok(role
-        .filter(|role| role.can_login)
-        .and_then(|role| role.verifier))
 }
 
 fn hash(bytes: &[u8]) -> Vec<u8> {

@@ -28,7 +28,7 @@ use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use logins::Logins;
+use logins::{Login, Logins};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -123,7 +123,10 @@ async fn log_in(
     let verifier = match visitor.is_trusted(server) {
         true => None,
         false => {
-            let proved = logins.prove(&server.instance, &said.user, said.password);
+            let proved = async {
+                let stored = visitor.verifier(server, &said.user, &said.database).await?;
+                logins.prove(&said.user, stored, said.password).await
+            };
             Some(proved.await.inspect_err(|error| {
                 let (instance, client) = (&server.instance, Some(visitor.address));
                 instance.note_refused_login(&said.user, &said.database, client, error);
@@ -146,8 +149,11 @@ async fn run(
     visitor: Visitor,
     body: Body,
 ) -> Result<Json<statements::Answer>, Refusal> {
-    let user = console.user_of(&visitor).await?;
+    visitor.check(&console.server)?;
+    let login = console.logins.get(&visitor.token, Instant::now());
+    let login = login.ok_or_else(not_logged_in)?;
     let script: Script = read(body, MAX_SCRIPT_BYTES).await?;
+    let user = console.user_of(&visitor, login, &script.database).await?;
     let connecting = console.connect(&visitor, &user, script.database.clone());
     let (session, slot) = connecting.await?;
     let answer = statements::run(session, slot, script, console.compute.clone());
@@ -155,22 +161,23 @@ async fn run(
 }
 
 impl Console {
-    /// The role of the visitor's token, if what it has logged in by still holds.
-    async fn user_of(&self, visitor: &Visitor) -> types::Result<String> {
-        visitor.check(&self.server)?;
-        let ended = || {
-            Error::new(
-                SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
-                "not logged in, or the login has ended",
-            )
-        };
-        let login = self.logins.get(&visitor.token, Instant::now());
-        let login = login.ok_or_else(ended)?;
+    /// The role of a login, if what that was proved by still holds, and does for that database.
+    async fn user_of(
+        &self,
+        visitor: &Visitor,
+        login: Login,
+        database: &str,
+    ) -> types::Result<String> {
         let holds = match &login.verifier {
             None => visitor.is_trusted(&self.server),
-            proved => *proved == logins::verifier(&self.server.instance, &login.user).await?,
+            proved => {
+                *proved
+                    == visitor
+                        .verifier(&self.server, &login.user, database)
+                        .await?
+            }
         };
-        holds.then_some(login.user).ok_or_else(ended)
+        holds.then_some(login.user).ok_or_else(not_logged_in)
     }
 
     /// A session, which counts like one of the SQL port.
@@ -193,6 +200,13 @@ impl Console {
         });
         Ok((connecting.await?, slot))
     }
+}
+
+fn not_logged_in() -> Error {
+    Error::new(
+        SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
+        "not logged in, or the login has ended",
+    )
 }
 
 async fn read<T: DeserializeOwned>(body: Body, most_bytes: usize) -> types::Result<T> {

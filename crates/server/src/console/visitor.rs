@@ -7,15 +7,19 @@
 //!   to send that name.
 //! - No header says that a proxy has passed the request on.
 //!
+//! Under rules for logins there is no trust: they must let the visitor in, and it needs a password besides.
+//!
 //! And whoever sends it, a request must be JSON, which browsers send to other sites only with a permission that is
 //! never given (CORS), and must not name another `Origin`.
 
+use crate::hba::{Attempt, Certificate, Method};
 use crate::http::Peer;
 use crate::wire::{WireServer, is_loopback};
 use axum::extract::{ConnectInfo, FromRequestParts};
 use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderName, header};
+use sql::access::md5_password;
 use sql::session::activity::Encryption;
 use std::net::{IpAddr, SocketAddr};
 use types::{Error, Result, SqlState};
@@ -55,10 +59,47 @@ impl Visitor {
         self.is_direct && server.trusts(Some(self.address))
     }
 
-    /// As at the SQL port: no password crosses a network in the clear where there is a certificate.
+    /// No password crosses a network in the clear where there is a certificate. Nor does one under rules: they allow only its proof.
     pub fn needs_tls(&self, server: &WireServer) -> bool {
         let is_safe = self.encryption.is_some() || is_loopback(self.address.ip());
-        server.tls.is_some() && !is_safe && !self.is_trusted(server)
+        (server.tls.is_some() || server.rules.is_some()) && !is_safe && !self.is_trusted(server)
+    }
+
+    /// What the role's password has to fit now, for this visitor and that database. `None`: none does.
+    pub async fn verifier(
+        &self,
+        server: &WireServer,
+        user: &str,
+        database: &str,
+    ) -> Result<Option<String>> {
+        let role = server.instance.role_password(user).await?;
+        let takes_md5 = self.method(server, user, database).await? != Method::Scram;
+        let stored = role
+            .filter(|role| role.can_login)
+            .and_then(|role| role.verifier);
+        Ok(stored.filter(|it| takes_md5 || !md5_password::is_one(it)))
+    }
+
+    /// The method of its rule, or 28000 if no password will do.
+    async fn method(&self, server: &WireServer, user: &str, database: &str) -> Result<Method> {
+        let Some(rules) = server.rules.as_ref().map(|files| files.current()) else {
+            return Ok(Method::Md5);
+        };
+        let attempt = Attempt {
+            address: Some(self.address.ip()),
+            is_encrypted: self.encryption.is_some(),
+            user,
+            database,
+            is_member_of: &|role| server.instance.is_member(user, role),
+        };
+        let rule = rules.rule_for(&attempt).await?;
+        match rule.certificate {
+            Certificate::None => Ok(rule.method),
+            _ => Err(Error::new(
+                SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
+                "pg_hba.conf asks for a client certificate, which the console does not take",
+            )),
+        }
     }
 
     /// Whether the request may be looked at.
@@ -74,7 +115,7 @@ impl Visitor {
                 SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
                 "connections from other machines must be encrypted",
             )
-            .hint("Use https:// with the same port."));
+            .hint("Use https:// with the same port, at a node that has a certificate."));
         }
         Ok(())
     }

@@ -5,9 +5,9 @@
 //! sends the request to that node. A key it has not seen may be of a session that came through another proxy,
 //! or one that it could not read: then all nodes are told, and the one that knows it acts.
 
+use crate::proxy::Proxy;
 use crate::proxy::fleet::Node;
 use crate::proxy::limits::{CANCEL_TIMEOUT, MAX_CANCEL_KEY_BYTES, MAX_CANCELS};
-use crate::proxy::node_tls::NodeTls;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -49,7 +49,7 @@ impl CancelKeys {
 
     /// Carries a request to the node that it is for, or to `everybody`. Returns once they have taken it, or
     /// have not within a bound. `packet` is a CancelRequest with its length.
-    pub async fn request(&self, packet: &[u8], everybody: Vec<Arc<Node>>, tls: &NodeTls) {
+    pub async fn request(&self, packet: &[u8], everybody: Vec<Arc<Node>>, proxy: &Proxy) {
         let Some(key) = packet
             .get(8..)
             .filter(|key| key.len() <= MAX_CANCEL_KEY_BYTES)
@@ -61,15 +61,15 @@ impl CancelKeys {
             return;
         };
         let nodes = self.owner(key).map_or(everybody, |owner| vec![owner]);
-        let told = nodes.iter().map(|node| tell(node, packet, tls));
+        let told = nodes.iter().map(|node| tell(node, packet, proxy));
         join_all(told).await;
     }
 }
 
 /// A node closes the connection when it has acted.
-async fn tell(node: &Node, packet: &[u8], tls: &NodeTls) {
+async fn tell(node: &Node, packet: &[u8], proxy: &Proxy) {
     let told = async {
-        let mut stream = tls.dial(&node.sql).await?;
+        let mut stream = proxy.node_tls.dial(&node.sql, proxy.preface).await?;
         stream.write_all(packet).await?;
         stream.flush().await?;
         let _ = stream.read_u8().await;

@@ -5,7 +5,7 @@
 //!
 //! A node lets clients of its own machine in without a password, and takes the proxy for its client. So a
 //! client of another machine is never carried to a node that sees the proxy at a loopback address
-//! ([`may_carry`]), unless everybody is let in anyway.
+//! ([`may_carry`]), unless everybody is let in anyway, or the node is told the client's address.
 
 use crate::proxy::Proxy;
 use crate::proxy::fleet::Lease;
@@ -143,13 +143,15 @@ async fn talk(
 ) -> Result<(Stream<TcpStream>, Vec<u8>), Failure> {
     let node = lease.node();
     let broken = |error| Failure::Broken(node.id, error);
+    let preface = proxy.preface.of(peer);
     let dialled = match words {
-        FirstWords::Startup(_) => proxy.node_tls.dial(&node.sql).await,
-        FirstWords::Tls => dial_plain(&node.sql).await.map(Stream::Plain),
+        FirstWords::Startup(_) => proxy.node_tls.dial(&node.sql, preface).await,
+        FirstWords::Tls => dial_plain(&node.sql, preface).await.map(Stream::Plain),
     };
     let mut stream = dialled.map_err(broken)?;
     // The address that the node sees.
-    let seen = socket(&stream).local_addr().map_err(broken)?;
+    let own = socket(&stream).local_addr().map_err(broken)?;
+    let seen = preface.client().unwrap_or(own);
     if !proxy.insecure && !may_carry(peer, seen) {
         return Err(Failure::Forbidden);
     }

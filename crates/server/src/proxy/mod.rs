@@ -53,7 +53,7 @@ use crate::metrics::{self, ProcessMetrics};
 use crate::proxy::cancel::CancelKeys;
 use crate::proxy::fleet::Fleet;
 use crate::proxy::limits::SOURCE_INTERVAL;
-use crate::proxy::node_tls::NodeTls;
+use crate::proxy::node_tls::{NodeTls, Preface};
 use crate::proxy::opening::Encryption;
 use crate::proxy::options::{ClientTls, Options};
 use crate::proxy::source::NodeSource;
@@ -73,6 +73,8 @@ pub struct Proxy {
     pub fleet: Arc<Fleet>,
     pub keys: Arc<CancelKeys>,
     pub node_tls: NodeTls,
+    /// Of its own connections to nodes.
+    pub preface: Preface,
     pub client_tls: ClientTls,
     /// Everybody may come in and is carried everywhere.
     pub insecure: bool,
@@ -124,8 +126,8 @@ async fn run_proxy(options: Options) -> Result<(), String> {
     };
     let fleet = Fleet::new(options.policy, crate::env::real().rng);
     // So that the first client finds nodes, if there are any.
-    refresh(&*options.source, &fleet).await;
-    tokio::spawn(follow(options.source, Arc::clone(&fleet)));
+    refresh(&*options.source, &fleet, options.preface).await;
+    tokio::spawn(follow(options.source, Arc::clone(&fleet), options.preface));
     let asked = signal(SignalKind::user_defined1()).map_err(|error| error.to_string())?;
     tokio::spawn(print_on_signal(asked, Arc::clone(&fleet)));
 
@@ -147,6 +149,7 @@ async fn run_proxy(options: Options) -> Result<(), String> {
         fleet,
         keys: Arc::default(),
         node_tls: options.node_tls,
+        preface: options.preface,
         client_tls: options.client_tls,
         insecure: options.insecure,
         slots: Arc::new(Semaphore::new(options.max_sessions)),
@@ -172,19 +175,19 @@ async fn bind(address: SocketAddr) -> Result<TcpListener, String> {
 }
 
 /// Asks for the list of nodes over and over.
-async fn follow(source: Arc<dyn NodeSource>, fleet: Arc<Fleet>) {
+async fn follow(source: Arc<dyn NodeSource>, fleet: Arc<Fleet>, preface: Preface) {
     loop {
         tokio::time::sleep(SOURCE_INTERVAL).await;
-        refresh(&*source, &fleet).await;
+        refresh(&*source, &fleet, preface).await;
     }
 }
 
-async fn refresh(source: &dyn NodeSource, fleet: &Arc<Fleet>) {
+async fn refresh(source: &dyn NodeSource, fleet: &Arc<Fleet>, preface: Preface) {
     match source.nodes().await {
         Ok(entries) => {
             for node in fleet.update(&entries, Instant::now()) {
                 tracing::info!(node = node.id, address = %node.sql, "a node");
-                tokio::spawn(probe::look_after(Arc::clone(fleet), node));
+                tokio::spawn(probe::look_after(Arc::clone(fleet), node, preface));
             }
         }
         Err(error) => tracing::warn!(%error, "no list of the nodes"),

@@ -10,9 +10,10 @@ use crate::proxy::limits::{
 };
 use crate::tls::{Expiries, Renewed, TlsError, roots};
 use crate::wire::startup::SSL_REQUEST;
-use crate::wire::{is_loopback, stream::Stream};
+use crate::wire::{is_loopback, proxy_protocol, stream::Stream};
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -39,6 +40,33 @@ pub struct NodeTls {
     connector: Renewed<TlsConnector>,
 }
 
+/// What a connection begins with ([`proxy_protocol`]).
+#[derive(Clone, Copy, Default)]
+pub enum Preface {
+    #[default]
+    None,
+    /// A header that says that it is the proxy's own.
+    Own,
+    Client(SocketAddr),
+}
+
+impl Preface {
+    /// For a client's connection, given that of the proxy's own.
+    pub fn of(self, client: SocketAddr) -> Preface {
+        match self {
+            Preface::None => Preface::None,
+            _ => Preface::Client(client),
+        }
+    }
+
+    pub fn client(self) -> Option<SocketAddr> {
+        match self {
+            Preface::Client(client) => Some(client),
+            _ => None,
+        }
+    }
+}
+
 /// SSLRequest, as it stands in the stream.
 pub fn ssl_request() -> [u8; 8] {
     let mut packet = [0, 0, 0, 8, 0, 0, 0, 0];
@@ -62,12 +90,14 @@ impl NodeTls {
     }
 
     /// Connects to a node, and encrypts by the mode. Bounded in time.
-    pub async fn dial(&self, address: &str) -> io::Result<Stream<TcpStream>> {
+    pub async fn dial(&self, address: &str, preface: Preface) -> io::Result<Stream<TcpStream>> {
         let dialled = async {
-            let stream = connect(address).await?;
+            let stream = connect(address, preface).await?;
             let wanted = match self.mode {
                 NodeTlsMode::Off => false,
-                NodeTlsMode::Auto => !is_loopback(stream.peer_addr()?.ip()),
+                // A node that is told of a client on another machine asks that for TLS.
+                NodeTlsMode::Auto => (preface.client().into_iter().chain([stream.peer_addr()?]))
+                    .any(|end| !is_loopback(end.ip())),
                 NodeTlsMode::Require => true,
             };
             if wanted {
@@ -112,18 +142,22 @@ fn connector(ca: Option<&Path>) -> Result<TlsConnector, TlsError> {
 }
 
 /// TCP to a node, in the clear. Bounded in time.
-pub async fn dial_plain(address: &str) -> io::Result<TcpStream> {
-    within(CONNECT_TIMEOUT, connect(address)).await
+pub async fn dial_plain(address: &str, preface: Preface) -> io::Result<TcpStream> {
+    within(CONNECT_TIMEOUT, connect(address, preface)).await
 }
 
-async fn connect(address: &str) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect(address).await?;
+async fn connect(address: &str, preface: Preface) -> io::Result<TcpStream> {
+    let mut stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
     let keepalive = TcpKeepalive::new()
         .with_time(NODE_KEEPALIVE_IDLE)
         .with_interval(NODE_KEEPALIVE_INTERVAL)
         .with_retries(NODE_KEEPALIVE_COUNT);
     SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
+    if !matches!(preface, Preface::None) {
+        let header = proxy_protocol::header(preface.client(), stream.peer_addr()?);
+        stream.write_all(&header).await?;
+    }
     Ok(stream)
 }
 

@@ -6,7 +6,7 @@
 //! (`--insecure`).
 
 use crate::cli::{ProxyArgs, ProxyPolicy};
-use crate::proxy::node_tls::NodeTls;
+use crate::proxy::node_tls::{NodeTls, Preface};
 use crate::proxy::source::{HttpNodes, NodeSource, RpcNodes, StaticNodes};
 use crate::rpc::RpcTls;
 use crate::tls::{Expiries, Renewed, Tls};
@@ -32,6 +32,8 @@ pub struct Options {
     pub policy: Policy,
     pub client_tls: ClientTls,
     pub node_tls: NodeTls,
+    /// Of its own connections to nodes.
+    pub preface: Preface,
     /// Of all certificates that it uses.
     pub expiries: Expiries,
     pub insecure: bool,
@@ -72,6 +74,10 @@ impl Options {
             policy: args.policy.into(),
             client_tls,
             node_tls,
+            preface: match args.proxy_protocol {
+                true => Preface::Own,
+                false => Preface::None,
+            },
             expiries,
             insecure: args.insecure,
             max_sessions: args.max_connections,

@@ -14,7 +14,7 @@ use crate::proxy::fleet::{Fleet, Node};
 use crate::proxy::health::Probe;
 use crate::proxy::http_client;
 use crate::proxy::limits::{MAX_PROBE_BYTES, PROBE_GAP, PROBE_INTERVAL, PROBE_TIMEOUT};
-use crate::proxy::node_tls::{dial_plain, ssl_request};
+use crate::proxy::node_tls::{Preface, dial_plain, ssl_request};
 use hyper::StatusCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,8 +22,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;
 
 /// Looks at the node until it is no longer one of the fleet.
-pub async fn look_after(fleet: Arc<Fleet>, node: Arc<Node>) {
-    let mut looker = Looker::default();
+pub async fn look_after(fleet: Arc<Fleet>, node: Arc<Node>, preface: Preface) {
+    let mut looker = Looker {
+        preface,
+        ..Looker::default()
+    };
     loop {
         let began = Instant::now();
         let (probe, latency) = looker.look(&node).await;
@@ -41,6 +44,7 @@ pub async fn look_after(fleet: Arc<Fleet>, node: Arc<Node>) {
 
 #[derive(Default)]
 struct Looker {
+    preface: Preface,
     /// `/ready` has answered before.
     http_has_answered: bool,
     /// It did not the last time: the SQL port is asked beside it, not after it, so that a look at a dead node
@@ -51,17 +55,17 @@ struct Looker {
 impl Looker {
     async fn look(&mut self, node: &Node) -> (Probe, Option<Duration>) {
         let Some(http) = &node.http else {
-            let latency = sql_answers(&node.sql).await;
+            let latency = sql_answers(&node.sql, self.preface).await;
             let probe = latency.map_or(Probe::Silent, |_| Probe::Ready);
             return (probe, latency);
         };
         let (ready, mut sql) = if self.in_doubt {
-            tokio::join!(is_ready(http), sql_answers(&node.sql))
+            tokio::join!(is_ready(http), sql_answers(&node.sql, self.preface))
         } else {
             (is_ready(http).await, None)
         };
         if ready.is_none() && !self.in_doubt {
-            sql = sql_answers(&node.sql).await;
+            sql = sql_answers(&node.sql, self.preface).await;
         }
         self.in_doubt = ready.is_none();
         self.http_has_answered |= ready.is_some();
@@ -85,10 +89,10 @@ async fn is_ready(http: &str) -> Option<(bool, Duration)> {
 }
 
 /// After how long the SQL port answers, if it does.
-async fn sql_answers(sql: &str) -> Option<Duration> {
+async fn sql_answers(sql: &str, preface: Preface) -> Option<Duration> {
     let began = Instant::now();
     let asked = async {
-        let mut stream = dial_plain(sql).await?;
+        let mut stream = dial_plain(sql, preface).await?;
         stream.write_all(&ssl_request()).await?;
         stream.read_u8().await
     };

@@ -39,7 +39,7 @@ pub async fn serve(stream: TcpStream, peer: SocketAddr, proxy: Arc<Proxy>) {
         Opening::Cancel(_open, packet) => {
             // The client's connection is closed after the node's: then the request has been acted on.
             let nodes = proxy.fleet.nodes();
-            proxy.keys.request(&packet, nodes, &proxy.node_tls).await;
+            proxy.keys.request(&packet, nodes, &proxy).await;
         }
         Opening::Session(client) => session(client, peer, &proxy).await,
         Opening::NodesTls(stream, input) => hand_on(stream, input, peer, &proxy).await,
@@ -102,7 +102,7 @@ async fn hand_on(stream: TcpStream, input: Input, peer: SocketAddr, proxy: &Prox
         Some(Opening::Session(client)) => session(client, peer, proxy).await,
         Some(Opening::Cancel(_open, packet)) => {
             let nodes = proxy.fleet.nodes();
-            proxy.keys.request(&packet, nodes, &proxy.node_tls).await;
+            proxy.keys.request(&packet, nodes, proxy).await;
         }
         Some(Opening::NodesTls(..) | Opening::NodesDirectTls(..) | Opening::Closed) | None => {}
     }
@@ -165,7 +165,8 @@ fn must_be_encrypted(
     peer: SocketAddr,
     proxy: &Proxy,
 ) -> Result<(), Error> {
-    let encrypts = matches!(proxy.encryption(), Encryption::Here(_));
+    // Also where TLS is handed on: the node would take that of the proxy's own connection for the client's.
+    let encrypts = !matches!(proxy.encryption(), Encryption::None);
     if stream.is_encrypted() || proxy.insecure || may_be_plain(encrypts, peer) {
         return Ok(());
     }

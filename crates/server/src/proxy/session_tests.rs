@@ -109,6 +109,7 @@ impl Stage {
             keys: Arc::new(CancelKeys::default()),
             node_tls: NodeTls::new(NodeTlsMode::Auto, None).expect("no files"),
             client_tls: ClientTls::None,
+            preface: Default::default(),
             insecure: false,
             slots: Arc::new(Semaphore::new(2)),
             stopping,

@@ -51,6 +51,8 @@ impl Local {
             LoopbackAuth::Trust => "trust",
             LoopbackAuth::Password => "password",
         };
+        let shown =
+            |file: &Option<PathBuf>| file.iter().map(|it| it.display().to_string()).collect();
         let settings = [
             ("scale-with", format!("local:{}", folder.display())),
             ("cluster-name", cluster.cluster_name.clone()),
@@ -66,6 +68,9 @@ impl Local {
             ("certs-dir", certs.unwrap_or_default()),
             ("tls-client-ca", client_ca),
             ("loopback-auth", loopback_auth.to_owned()),
+            ("hba-file", shown(&config.hba_file)),
+            ("ident-file", shown(&config.ident_file)),
+            ("trusted-proxies", config.trusted_proxies.to_string()),
             ("log", config.log.clone()),
         ];
         let settings = settings.iter().filter(|(_, value)| !value.is_empty());

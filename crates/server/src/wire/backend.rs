@@ -165,6 +165,10 @@ impl Output {
         self.authentication(0, &[]);
     }
 
+    pub fn authentication_md5(&mut self, salt: [u8; 4]) {
+        self.authentication(5, &salt);
+    }
+
     /// The SASL mechanisms on offer.
     pub fn authentication_sasl(&mut self, mechanisms: &[&str]) {
         self.begin(b'R');

@@ -2,15 +2,15 @@
 
 use crate::phase::Phase;
 use crate::tls::Tls;
+use crate::wire::WireServer;
+use crate::wire::authentication::authenticate;
 use crate::wire::backend::{Output, Severity};
 use crate::wire::conversation::{Conversation, End};
 use crate::wire::input::Input;
 use crate::wire::io::{Gone, Io};
 use crate::wire::limits::{AUTHENTICATION_TIMEOUT, LAST_WORDS_TIMEOUT, MAX_STARTUP_BYTES};
-use crate::wire::scram;
 use crate::wire::startup::{self, Opening, Refusal};
 use crate::wire::stream::{Stream, Transport};
-use crate::wire::{WireServer, is_loopback};
 use futures::FutureExt;
 use sql::instance::StartupParams;
 use sql::session::Session;
@@ -183,40 +183,16 @@ async fn greet<S: Transport>(
     peer: Option<SocketAddr>,
     parameters: StartupParams,
 ) -> Result<Option<(Session, OwnedSemaphorePermit)>, Error> {
-    let trusted = server.trusts(peer);
-    if !trusted {
-        let is_local = peer.is_none_or(|peer| is_loopback(peer.ip()));
-        if tls.is_some() && !is_local && matches!(io.stream, Stream::Plain(_)) {
-            return Err(Error::new(
-                SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
-                "connections from other machines must be encrypted",
-            )
-            .hint("Connect with sslmode=require."));
-        }
-        let role = server.instance.role_password(&parameters.user).await?;
-        let role = role.filter(|role| role.can_login);
-        let is_certified =
-            role.is_some() && io.stream.certified_role().as_ref() == Some(&parameters.user);
-        let verifier = role.and_then(|role| role.verifier);
-        let proved = scram::authenticate(
-            &mut io.stream,
-            &mut io.input,
-            &mut io.output,
-            &parameters.user,
-            verifier.as_deref(),
-            tls.map(|tls| tls.certificate_pem.as_slice()),
-        );
-        if !is_certified && !proved.await? {
-            return Ok(None);
-        }
-    }
-    let slot = server.take_slot()?;
-    let connecting = server.instance.connect(StartupParams {
+    let parameters = StartupParams {
         client_addr: peer,
         encryption: io.stream.encryption(),
         ..parameters
-    });
-    let session = connecting.await?;
+    };
+    if !authenticate(io, server, tls, &parameters).await? {
+        return Ok(None);
+    }
+    let slot = server.take_slot()?;
+    let session = server.instance.connect(parameters).await?;
     let output = &mut io.output;
     output.authentication_ok();
     for (name, value) in session.startup_parameters() {

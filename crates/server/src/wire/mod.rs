@@ -21,6 +21,7 @@
 //!
 //! Not spoken: protocol 2, GSSAPI encryption, the function call message, physical replication.
 
+mod authentication;
 pub mod backend;
 pub mod connection;
 mod conversation;
@@ -31,6 +32,7 @@ mod interruption;
 pub mod io;
 pub mod limits;
 mod pauses;
+pub mod proxy_protocol;
 mod recode;
 mod replication;
 pub mod rows;

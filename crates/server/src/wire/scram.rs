@@ -4,16 +4,17 @@
 //! not exist, or has no password, goes through the same exchange with a made-up secret, so that a
 //! stranger cannot tell the two apart.
 
-use crate::wire::backend::Output;
 use crate::wire::frontend::Reader;
-use crate::wire::input::Input;
+use crate::wire::io::Io;
 use crate::wire::limits::MAX_AUTH_BYTES;
-use crate::wire::stream::{Stream, Transport};
+use crate::wire::stream::Transport;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use pgwire::api::auth::sasl::scram::{SCRAM_ITERATIONS, ScramSecret, ScramServerAuth};
 use pgwire::error::PgWireError;
+use ring::hmac;
+use std::sync::LazyLock;
 use tokio::io::AsyncWriteExt;
 use types::{Error, Result, SqlState};
 
@@ -26,26 +27,24 @@ const SALT_BYTES: usize = 16;
 /// (`SCRAM-SHA-256$<iterations>:<salt>$<StoredKey>:<ServerKey>`, as `pg_authid` keeps it).
 /// `Ok(false)`: the client closed the connection instead.
 pub async fn authenticate<S: Transport>(
-    stream: &mut Stream<S>,
-    input: &mut Input,
-    output: &mut Output,
+    io: &mut Io<S>,
     user: &str,
     verifier: Option<&str>,
     certificate_pem: Option<&[u8]>,
 ) -> Result<bool> {
     let mut server = ScramServerAuth::new();
-    if stream.is_encrypted()
+    if io.stream.is_encrypted()
         && let Some(pem) = certificate_pem
         && let Err(error) = server.configure_certificate(pem)
     {
         tracing::debug!(%error, "no channel binding with this certificate");
     }
     if server.supports_channel_binding() {
-        output.authentication_sasl(&[MECHANISM_PLUS, MECHANISM]);
+        io.output.authentication_sasl(&[MECHANISM_PLUS, MECHANISM]);
     } else {
-        output.authentication_sasl(&[MECHANISM]);
+        io.output.authentication_sasl(&[MECHANISM]);
     }
-    let Some(first) = exchange(stream, input, output).await? else {
+    let Some(first) = exchange(io).await? else {
         return Ok(false);
     };
     let (mechanism, data) = initial_response(&first)?;
@@ -58,37 +57,35 @@ pub async fn authenticate<S: Transport>(
             "client selected an invalid SASL authentication mechanism",
         ));
     }
-    let secret = verifier.and_then(parse_verifier).unwrap_or_else(made_up);
+    let secret = verifier
+        .and_then(parse_verifier)
+        .unwrap_or_else(|| made_up(user));
     let (answer, server) = server
         .on_client_first_message_with_secret(data, secret)
         .map_err(|error| scram_error(error, user))?;
-    output.authentication_sasl_continue(answer.as_bytes());
-    let Some(last) = exchange(stream, input, output).await? else {
+    io.output.authentication_sasl_continue(answer.as_bytes());
+    let Some(last) = exchange(io).await? else {
         return Ok(false);
     };
     let answer = server
         .on_client_final_message(&last)
         .map_err(|error| scram_error(error, user))?;
-    output.authentication_sasl_final(answer.as_bytes());
+    io.output.authentication_sasl_final(answer.as_bytes());
     Ok(true)
 }
 
-/// Sends what waits and receives the client's next SASL message.
-async fn exchange<S: Transport>(
-    stream: &mut Stream<S>,
-    input: &mut Input,
-    output: &mut Output,
-) -> Result<Option<Bytes>> {
-    let sent = stream.write_all(output.bytes()).await;
-    output.clear();
-    if sent.is_err() || stream.flush().await.is_err() {
+/// Sends what waits and receives the client's next message of authentication.
+pub(super) async fn exchange<S: Transport>(io: &mut Io<S>) -> Result<Option<Bytes>> {
+    let sent = io.stream.write_all(io.output.bytes()).await;
+    io.output.clear();
+    if sent.is_err() || io.stream.flush().await.is_err() {
         return Ok(None);
     }
     loop {
-        if let Some(message) = input.next_auth(MAX_AUTH_BYTES)? {
+        if let Some(message) = io.input.next_auth(MAX_AUTH_BYTES)? {
             return Ok(Some(message));
         }
-        if !matches!(input.fill(stream).await, Ok(true)) {
+        if !matches!(io.input.fill(&mut io.stream).await, Ok(true)) {
             return Ok(None);
         }
     }
@@ -108,11 +105,6 @@ fn initial_response(message: &Bytes) -> Result<(&str, &[u8])> {
     Ok((mechanism, data))
 }
 
-/// Whether the text is a verifier this module can use.
-pub fn is_verifier(text: &str) -> bool {
-    parse_verifier(text).is_some()
-}
-
 fn parse_verifier(text: &str) -> Option<ScramSecret> {
     let (mechanism, rest) = text.split_once('$')?;
     let (cost, keys) = rest.split_once('$')?;
@@ -130,22 +122,29 @@ fn parse_verifier(text: &str) -> Option<ScramSecret> {
     })
 }
 
-/// A secret that no password fits.
-fn made_up() -> ScramSecret {
+/// A secret that no password fits. Its salt stays the same for a name, as a real one does.
+fn made_up(user: &str) -> ScramSecret {
+    static KEY: LazyLock<hmac::Key> =
+        LazyLock::new(|| hmac::Key::new(hmac::HMAC_SHA256, &rand::random::<[u8; HASH_BYTES]>()));
     ScramSecret::Verifier {
-        salt: rand::random::<[u8; SALT_BYTES]>().to_vec(),
+        salt: hmac::sign(&KEY, user.as_bytes()).as_ref()[..SALT_BYTES].to_vec(),
         iterations: SCRAM_ITERATIONS,
         stored_key: rand::random::<[u8; HASH_BYTES]>().to_vec(),
         server_key: rand::random::<[u8; HASH_BYTES]>().to_vec(),
     }
 }
 
+/// 28P01.
+pub fn wrong_password(user: &str) -> Error {
+    Error::new(
+        SqlState::INVALID_PASSWORD,
+        format!("password authentication failed for user \"{user}\""),
+    )
+}
+
 fn scram_error(error: PgWireError, user: &str) -> Error {
     match error {
-        PgWireError::InvalidPassword(_) => Error::new(
-            SqlState::INVALID_PASSWORD,
-            format!("password authentication failed for user \"{user}\""),
-        ),
+        PgWireError::InvalidPassword(_) => wrong_password(user),
         other => Error::new(SqlState::PROTOCOL_VIOLATION, "malformed SCRAM message")
             .detail(other.to_string()),
     }
@@ -160,7 +159,7 @@ mod tests {
         let good = "SCRAM-SHA-256$4096:c2FsdHNhbHRzYWx0c2FsdA==$\
                     MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE=:\
                     MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE=";
-        assert!(is_verifier(good));
+        assert!(parse_verifier(good).is_some());
         for bad in [
             "",
             "md5abc",
@@ -168,7 +167,7 @@ mod tests {
             "SCRAM-SHA-256$0:c2FsdA==$MDE=:MDE=",
             &good.replace("256$", "512$"),
         ] {
-            assert!(!is_verifier(bad), "{bad}");
+            assert!(parse_verifier(bad).is_none(), "{bad}");
         }
     }
 }

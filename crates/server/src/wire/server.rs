@@ -1,6 +1,7 @@
 //! What all connections of a node share.
 
 use crate::config::LoopbackAuth;
+use crate::hba::RuleFiles;
 use crate::metrics::WireMetrics;
 use crate::tls::{Renewed, Tls};
 use sql::instance::Instance;
@@ -19,6 +20,8 @@ pub struct WireServer {
     /// Everybody is who they say they are.
     pub insecure: bool,
     pub loopback_auth: LoopbackAuth,
+    /// They take the place of those two, and of the demand for TLS.
+    pub rules: Option<Arc<RuleFiles>>,
     /// Longest message that carries a statement or data, in bytes.
     pub max_message_bytes: usize,
     /// One permit per session.
@@ -27,10 +30,11 @@ pub struct WireServer {
 }
 
 impl WireServer {
-    /// Whether the client needs no password. One without an address has come by the Unix socket.
+    /// Whether the client may be any role without a proof. One without an address has come by the Unix socket.
     pub fn trusts(&self, peer: Option<SocketAddr>) -> bool {
         let is_local = peer.is_none_or(|peer| is_loopback(peer.ip()));
-        self.insecure || is_local && self.loopback_auth == LoopbackAuth::Trust
+        self.rules.is_none()
+            && (self.insecure || is_local && self.loopback_auth == LoopbackAuth::Trust)
     }
 
     /// What is offered to a client. As in PostgreSQL, a Unix socket has no TLS.

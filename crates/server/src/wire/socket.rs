@@ -42,6 +42,13 @@ impl Transport for Socket {
         let peeked = socket.peek(&mut [MaybeUninit::uninit()]);
         peeked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
     }
+
+    fn peer_user_id(&self) -> Option<u32> {
+        match self {
+            Socket::Tcp(_) => None,
+            Socket::Unix(stream) => Some(stream.peer_cred().ok()?.uid()),
+        }
+    }
 }
 
 impl AsyncRead for Socket {

@@ -14,6 +14,11 @@ pub trait Transport: AsyncRead + AsyncWrite + Unpin + Send {
     fn is_silent(&self) -> bool {
         false
     }
+
+    /// The user of the process at the other end of a Unix socket.
+    fn peer_user_id(&self) -> Option<u32> {
+        None
+    }
 }
 
 impl Transport for TcpStream {}
@@ -51,6 +56,13 @@ impl<S: Transport> Transport for Stream<S> {
         match self {
             Stream::Plain(stream) => stream.is_silent(),
             Stream::Tls(stream) => stream.get_ref().0.is_silent(),
+        }
+    }
+
+    fn peer_user_id(&self) -> Option<u32> {
+        match self {
+            Stream::Plain(stream) => stream.peer_user_id(),
+            Stream::Tls(_) => None,
         }
     }
 }

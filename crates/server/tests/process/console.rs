@@ -2,6 +2,7 @@
 //! `cargo xtask console` tries its pages in a browser.
 
 use crate::cluster::{number, until};
+use crate::login_rules::{OLD_ROLE, with_rules};
 use crate::node::{DEADLINE, Node, start};
 use rcgen::{CertifiedKey, generate_simple_self_signed};
 use serde_json::{Value, json};
@@ -271,4 +272,21 @@ fn with_a_certificate_the_port_speaks_https_too() {
     let terms = exchange(stream, "GET /api/login", NAMED, "").json();
     assert_eq!(terms, json!({"needs_password": true, "needs_tls": false}));
     assert_eq!(node.get("/health").1, "ok\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rules_for_logins_hold_for_each_request() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let rules = "host all phantom all trust\nhost phantom ann all md5";
+    let node = with_rules(folder.path(), "node", rules, "", &[]);
+    let admin = node.connect().await;
+    admin.batch_execute(OLD_ROLE).await.expect("a role");
+    assert_eq!(log_in(&node, LOCAL, "phantom", "").status, 401);
+    assert_eq!(log_in(&node, LOCAL, "ann", "no").status, 401);
+    let ann = with_token(LOCAL, &log_in(&node, LOCAL, "ann", "old").token());
+    for (database, status) in [("phantom", 200), ("postgres", 401)] {
+        let script = json!({"sql": "SELECT 1", "database": database}).to_string();
+        let reply = exchange(socket(&node), "POST /api/sql", &ann, &script);
+        assert_eq!(reply.status, status, "{}", reply.body);
+    }
 }

@@ -25,6 +25,7 @@ mod identity;
 mod insights;
 mod lifecycle;
 mod limits;
+mod login_rules;
 mod memory;
 mod monitoring;
 mod node;

@@ -10,6 +10,8 @@
 //! ([`crate::catalog::Catalog::is_elsewhere`]).
 
 pub mod acl;
+pub mod logins;
+pub mod md5_password;
 pub mod object;
 pub mod policy;
 mod rights;

@@ -12,8 +12,10 @@ use std::borrow::Cow;
 use types::Result;
 
 /// Catalogs that hold passwords or values of rows.
-const CLOSED_CATALOGS: [&str; 6] = [
+const CLOSED_CATALOGS: [&str; 8] = [
     "pg_authid",
+    "pg_hba_file_rules",
+    "pg_ident_file_mappings",
     "pg_shadow",
     "pg_statistic",
     "pg_statistic_ext_data",

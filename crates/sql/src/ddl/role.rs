@@ -8,6 +8,7 @@ use super::context::DdlContext;
 use super::names::ident;
 use super::{extra, namespace, regions, scram};
 use crate::access::denied;
+use crate::access::md5_password;
 use crate::access::roles::{self, Membership, StoredSetting};
 use crate::catalog::descriptor::*;
 use crate::catalog::locality::is_region_parameter;
@@ -75,9 +76,9 @@ fn apply(change: &RoleChange, d: &DdlContext<'_>, role: &mut Role, verb: &str) -
     Ok(())
 }
 
-/// A password that is a verifier already is kept; others are turned into one.
+/// A password that is a verifier or an MD5 hash already is kept; others are turned into a verifier.
 fn stored_password(d: &DdlContext<'_>, text: &str) -> Result<String> {
-    if scram::Verifier::parse(text).is_some() {
+    if scram::Verifier::parse(text).is_some() || md5_password::is_one(text) {
         return Ok(text.to_string());
     }
     let rng = &d.statement.env.rng;
@@ -212,6 +213,14 @@ pub(super) async fn rename_role(
     d.claim_name(NameKind::Role, 0, &new, oid).await?;
     d.free_name(NameKind::Role, 0, &role.name).await?;
     role.name = new;
+    // The old name is a part of the hash.
+    if role
+        .password
+        .take_if(|it| md5_password::is_one(it))
+        .is_some()
+    {
+        d.notice("MD5 password cleared because of role rename");
+    }
     d.put(Descriptor::Role(role))?;
     Ok("ALTER ROLE")
 }

@@ -41,6 +41,7 @@ pub(super) fn register(registry: &mut Registry) {
             Array::from_elements(SqlType::Int4, pids.into_iter().map(Datum::Int4).collect()).into(),
         ))
     });
+    d.strict("pg_reload_conf() bool", crate::access::logins::reload);
     d.strict("pg_stat_reset() void", |context, args| {
         reset_uses(context, args).map(|_| Datum::void())
     });

@@ -59,6 +59,7 @@ const WAITING: &[&str] = &[
     "pg_blocking_pids",
     "pg_cancel_backend",
     "pg_terminate_backend",
+    "pg_reload_conf",
     "pg_stat_reset",
     "pg_stat_reset_single_table_counters",
     "pg_stat_statements_reset",

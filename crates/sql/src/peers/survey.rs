@@ -18,6 +18,9 @@ pub struct Survey {
     pub(crate) admission: Vec<crate::admission::view::Line>,
     #[serde(default)]
     pub(crate) report: crate::monitor::Report,
+    /// Why the node has not done what it was asked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) failure: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -94,7 +97,7 @@ impl Survey {
             sessions: sessions.collect(),
             admission: instance.gate.lines(node),
             locks: locks.collect(),
-            report: Default::default(),
+            ..Survey::default()
         }
     }
 

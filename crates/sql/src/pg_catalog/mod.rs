@@ -290,6 +290,16 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
     ("pg_catalog", "pg_settings", server::pg_settings),
     (
         "pg_catalog",
+        "pg_hba_file_rules",
+        crate::access::logins::pg_hba_file_rules,
+    ),
+    (
+        "pg_catalog",
+        "pg_ident_file_mappings",
+        crate::access::logins::pg_ident_file_mappings,
+    ),
+    (
+        "pg_catalog",
         "pg_prepared_statements",
         session::pg_prepared_statements,
     ),

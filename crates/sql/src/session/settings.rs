@@ -79,6 +79,8 @@ impl Settings {
             "unix_socket_directories".into(),
             doors.socket_folder.clone(),
         );
+        settings.put("hba_file".into(), doors.hba_file.clone());
+        settings.put("ident_file".into(), doors.ident_file.clone());
         settings.put("max_connections".into(), Some(max_connections.to_string()));
         let reserved = crate::instance::reserved_connections(max_connections).to_string();
         settings.put("superuser_reserved_connections".into(), Some(reserved));

@@ -187,6 +187,8 @@ const FIXED: &[Definition] = &[
     silent("port", Kind::Fixed, "0"),
     silent("ssl", Kind::Fixed, "off"),
     silent("unix_socket_directories", Kind::Fixed, ""),
+    silent("hba_file", Kind::Fixed, ""),
+    silent("ident_file", Kind::Fixed, ""),
     silent("max_function_args", Kind::Fixed, "100"),
     silent("max_identifier_length", Kind::Fixed, "63"),
     silent("max_index_keys", Kind::Fixed, "32"),

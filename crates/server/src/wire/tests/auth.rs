@@ -39,6 +39,7 @@ async fn encrypted_node() -> (Node, CertificateDer<'static>) {
         tls: Some(Tls::load(&certificate, &key, None).expect("TLS")),
         insecure: false,
         loopback_auth: Default::default(),
+        rules: None,
         max_message_bytes: shared.max_message_bytes,
         slots: Arc::clone(&shared.slots),
         metrics: Default::default(),

@@ -45,6 +45,7 @@ impl Node {
             tls: None,
             insecure: false,
             loopback_auth: Default::default(),
+            rules: None,
             max_message_bytes: MAX_MESSAGE_BYTES,
             slots: Arc::new(Semaphore::new(SLOTS)),
             metrics: WireMetrics::default(),
