@@ -11,7 +11,7 @@ use types::routine::RoutineKind;
 use types::{Error, Result, SqlState, SqlType};
 
 impl Callee {
-    /// The types of all variables of a body whose RETURN statements fit.
+    /// The types of all variables of a body.
     pub fn variable_types(
         &self,
         program: &Program,
@@ -19,10 +19,6 @@ impl Callee {
         database: ObjectId,
         path: &[String],
     ) -> Result<Vec<SqlType>> {
-        self.check_returns(&program.steps)?;
-        if self.routine.language != Language::Plpgsql && program.steps.is_empty() {
-            self.check_result(None)?;
-        }
         let mut types = self.types.clone();
         for variable in &program.variables[types.len()..] {
             types.push(match (&variable.declared, variable.name.as_str()) {
@@ -44,6 +40,14 @@ impl Callee {
             });
         }
         Ok(types)
+    }
+
+    /// Whether the steps of its body fit what the routine returns.
+    pub fn check_steps(&self, steps: &[Step]) -> Result<()> {
+        if self.routine.language != Language::Plpgsql && steps.is_empty() {
+            self.check_result(None)?;
+        }
+        self.check_returns(steps)
     }
 
     fn check_returns(&self, steps: &[Step]) -> Result<()> {

@@ -347,6 +347,7 @@ fn check_body(
         return Ok(());
     }
     let callee = Callee::new(d.catalog, routine, None)?;
+    callee.check_steps(&program.steps)?;
     let types = callee.variable_types(
         &program,
         d.catalog,

@@ -1,12 +1,12 @@
 //! One call of a routine in its session, and what it has changed there.
 
-use super::code::{Instruction, instructions};
+use super::code::Instruction;
 use super::machine::Machine;
 use super::statements::Plans;
 use crate::access::{Actor, Privileges};
 use crate::catalog::routines::Language;
 use crate::query::domains::DomainRules;
-use crate::routines::{Callee, Firing, Variables, program};
+use crate::routines::{Callee, Firing, Variables};
 use crate::session::Session;
 use crate::session::acting::Acting;
 use crate::session::settings::Overridden;
@@ -35,8 +35,8 @@ const FIRST_FUEL: i32 = 4096;
 pub(super) struct Compiled {
     pub callee: Arc<Callee>,
     /// Without its steps, which have become the instructions.
-    pub program: Program,
-    pub instructions: Vec<Instruction>,
+    pub program: Arc<Program>,
+    pub instructions: Arc<[Instruction]>,
     /// Of all variables.
     pub types: Vec<SqlType>,
     /// The variables that were declared with a domain.
@@ -178,6 +178,8 @@ impl Session {
         let edition = self.basis().edition;
         if self.routines.edition != edition {
             self.routines.compiled.clear();
+            let catalog = self.catalog();
+            self.routines.bodies.keep_those_of(&catalog);
             self.routines.edition = edition;
         }
         let (routine, key) = (&callee.routine, (callee.routine.oid, trigger));
@@ -198,7 +200,7 @@ impl Session {
         if routine.language == Language::Plpgsql && routine.aggregate.is_none() {
             catalog.require_plpgsql(self.database_oid)?;
         }
-        let mut program = program(routine)?;
+        let (program, instructions) = self.routines.bodies.of(callee)?;
         let types = callee.variable_types(&program, &catalog, self.database_oid, path)?;
         let mut domains = Vec::new();
         for (id, (variable, sql_type)) in program.variables.iter().zip(&types).enumerate() {
@@ -217,7 +219,7 @@ impl Session {
             types,
             domains,
             plans: program.fragments.iter().map(|_| Plans::default()).collect(),
-            instructions: instructions(&mut program),
+            instructions,
             program,
             signature: if is_anonymous {
                 routine.name.clone()

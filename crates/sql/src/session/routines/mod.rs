@@ -7,6 +7,7 @@
 //! session (the transaction, settings, savepoints) is put back by the `Drop` of the value that moved it.
 
 mod assign;
+mod bodies;
 mod code;
 mod crosstab;
 mod errors;
@@ -54,6 +55,7 @@ pub(super) struct Routines {
     /// By routine and trigger. All are dropped with their edition of the catalog.
     compiled: FxHashMap<(ObjectId, ObjectId), Vec<Arc<Compiled>>>,
     edition: Edition,
+    bodies: bodies::Bodies,
 }
 
 impl Session {
