@@ -655,7 +655,9 @@ impl NamedType {
 impl Column {
     /// The sequences that the default names in `nextval`, `currval` or `setval`. They stand there as their object ids.
     pub fn default_sequences(&self) -> Vec<ObjectId> {
-        let default = self.default.as_deref().unwrap_or_default();
+        let Some(default) = self.default.as_deref().filter(|it| it.contains('(')) else {
+            return Vec::new();
+        };
         let default = default.to_ascii_lowercase();
         let calls = ["nextval('", "currval('", "setval('"]
             .into_iter()

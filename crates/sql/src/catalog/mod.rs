@@ -2,8 +2,8 @@
 //!
 //! [`Catalog`] is an immutable picture of all descriptors. The store's picture is shared by all
 //! sessions; a transaction that runs DDL works on a copy of its own, which replaces the shared one
-//! when it commits. Descriptors are `Arc`s, so a copy costs at most a pointer for each object. What is only looked up, and
-//! never walked through, is in maps that copies share.
+//! when it commits. Copies share nearly everything ([`id_map`]), and what the common definitions ask of other objects is looked up
+//! (`lookups`), so that their cost hardly grows with the catalog.
 
 pub mod collations;
 pub mod descriptor;
@@ -12,10 +12,12 @@ pub mod editions;
 pub mod event_triggers;
 pub mod exclusion;
 pub mod extensions;
+pub mod id_map;
 pub mod ids;
 pub mod inheritance;
 pub mod lesser;
 pub mod locality;
+mod lookups;
 pub(crate) mod named_types;
 mod newer;
 pub mod partitions;
@@ -37,9 +39,11 @@ pub mod xmin;
 
 use crate::access::roles;
 use descriptor::*;
+use id_map::IdMap;
+use lookups::{Key, Lookups};
 use relation_names::RelationNames;
 use rpds::RedBlackTreeMapSync;
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use types::{Error, Result, SqlState, Timestamp};
 
@@ -84,16 +88,17 @@ impl Relation {
 
 #[derive(Clone, Debug, Default)]
 pub struct Catalog {
-    roles: BTreeMap<ObjectId, Arc<Role>>,
-    databases: BTreeMap<ObjectId, Arc<Database>>,
-    schemas: BTreeMap<ObjectId, Arc<Schema>>,
-    tables: BTreeMap<ObjectId, Arc<Table>>,
-    views: BTreeMap<ObjectId, Arc<View>>,
+    roles: IdMap<Arc<Role>>,
+    databases: IdMap<Arc<Database>>,
+    schemas: IdMap<Arc<Schema>>,
+    tables: IdMap<Arc<Table>>,
+    views: IdMap<Arc<View>>,
     /// The queries of materialized views, under the object ids of their tables.
-    materialized: BTreeMap<ObjectId, Arc<View>>,
-    sequences: BTreeMap<ObjectId, Arc<Sequence>>,
-    types: BTreeMap<ObjectId, Arc<NamedType>>,
-    routines: Arc<routines::Routines>,
+    materialized: IdMap<Arc<View>>,
+    sequences: IdMap<Arc<Sequence>>,
+    types: IdMap<Arc<NamedType>>,
+    routines: IdMap<Arc<routines::Routine>>,
+    lookups: Lookups,
     /// Indexes have a name and an object id of their own.
     relation_names: RelationNames,
     /// Index object id → its table's.
@@ -103,7 +108,7 @@ pub struct Catalog {
     /// Referenced table → referencing tables.
     referencing: RedBlackTreeMapSync<ObjectId, Vec<ObjectId>>,
     /// Tables whose row types are, or once were, those of columns.
-    column_types: std::collections::BTreeSet<ObjectId>,
+    column_types: BTreeSet<ObjectId>,
     newest: Timestamp,
     last_changes: editions::LastChanges,
 }
@@ -115,11 +120,11 @@ impl Catalog {
         self.newest
     }
 
-    /// About what a copy takes beside the descriptors, which copies share.
+    /// About what a copy takes beside the descriptors, once it shares no pages.
     pub fn copy_bytes(&self) -> usize {
         const BYTES_PER_OBJECT: usize = 32;
         let relations = self.tables.len() + self.views.len() + self.sequences.len();
-        (relations + self.types.len() + 2 * self.routines.by_oid.len()) * BYTES_PER_OBJECT
+        (relations + self.types.len() + 2 * self.routines.len()) * BYTES_PER_OBJECT
     }
 
     /// Something in here was committed at the timestamp.
@@ -128,8 +133,15 @@ impl Catalog {
     }
 
     /// Adds the descriptor, or replaces the one of the same object id.
-    pub fn put(&mut self, mut descriptor: Descriptor) {
-        self.remove(descriptor_oid(&descriptor));
+    pub fn put(&mut self, descriptor: Descriptor) {
+        let oid = descriptor_oid(&descriptor);
+        self.relisting(oid, |catalog| {
+            catalog.take_out(oid);
+            catalog.take_in(descriptor);
+        });
+    }
+
+    fn take_in(&mut self, mut descriptor: Descriptor) {
         self.note_put(&descriptor);
         self.renew_types(&mut descriptor);
         match descriptor {
@@ -142,7 +154,7 @@ impl Catalog {
             Descriptor::Schema(schema) => {
                 self.schemas.insert(schema.oid, Arc::new(schema));
             }
-            Descriptor::Routine(routine) => Arc::make_mut(&mut self.routines).put(routine),
+            Descriptor::Routine(routine) => self.routines.insert(routine.oid, Arc::new(routine)),
             Descriptor::Type(named) => {
                 self.types.insert(named.oid, Arc::new(named));
             }
@@ -184,14 +196,16 @@ impl Catalog {
 
     /// Removes an object of any kind; unknown ids are ignored.
     pub fn remove(&mut self, oid: ObjectId) {
+        self.relisting(oid, |catalog| catalog.take_out(oid));
+    }
+
+    fn take_out(&mut self, oid: ObjectId) {
         self.note_removal(oid);
         self.roles.remove(&oid);
         self.databases.remove(&oid);
         self.schemas.remove(&oid);
         self.types.remove(&oid);
-        if self.routine(oid).is_some() {
-            Arc::make_mut(&mut self.routines).remove(oid);
-        }
+        self.routines.remove(&oid);
         if let Some(view) = self.views.remove(&oid) {
             self.relation_names.release(view.schema, &view.name, oid);
         }
@@ -247,22 +261,19 @@ impl Catalog {
         Some(Descriptor::Role((**role).clone()))
     }
 
-    /// Whether both pictures have an object from the same [`Catalog::put`], or neither has it.
-    pub fn shares_descriptor(&self, other: &Catalog, oid: ObjectId) -> bool {
-        fn place<T>(of: &BTreeMap<ObjectId, Arc<T>>, oid: ObjectId) -> Option<*const ()> {
-            of.get(&oid).map(|it| Arc::as_ptr(it).cast())
-        }
-        let place_in = |catalog: &Catalog| {
-            place(&catalog.tables, oid)
-                .or_else(|| place(&catalog.views, oid))
-                .or_else(|| place(&catalog.sequences, oid))
-                .or_else(|| place(&catalog.types, oid))
-                .or_else(|| place(&catalog.routines.by_oid, oid))
-                .or_else(|| place(&catalog.schemas, oid))
-                .or_else(|| place(&catalog.databases, oid))
-                .or_else(|| place(&catalog.roles, oid))
-        };
-        place_in(self) == place_in(other)
+    /// The objects that only one of the pictures has, or that they do not have from the same [`Catalog::put`].
+    pub fn unshared(&self, other: &Catalog) -> BTreeSet<ObjectId> {
+        let kinds = [
+            self.roles.unshared(&other.roles),
+            self.databases.unshared(&other.databases),
+            self.schemas.unshared(&other.schemas),
+            self.tables.unshared(&other.tables),
+            self.views.unshared(&other.views),
+            self.sequences.unshared(&other.sequences),
+            self.types.unshared(&other.types),
+            self.routines.unshared(&other.routines),
+        ];
+        kinds.into_iter().flatten().collect()
     }
 
     /// Whether a schema, a relation or a table's constraint has this id.
@@ -281,7 +292,7 @@ impl Catalog {
             .chain(relations)
             .chain(self.sequences.keys())
             .chain(self.types.keys())
-            .chain(self.routines.by_oid.keys())
+            .chain(self.routines.keys())
             .copied()
     }
 
@@ -314,9 +325,9 @@ impl Catalog {
     }
 
     pub fn schema_by_name(&self, database: ObjectId, name: &str) -> Option<&Arc<Schema>> {
-        self.schemas
-            .values()
-            .find(|s| s.database == database && s.name == name)
+        self.look_up(Key::name(database, name))
+            .filter_map(|it| self.schema(it))
+            .find(|it| it.name == name)
     }
 
     pub fn schemas(&self, database: ObjectId) -> impl Iterator<Item = &Arc<Schema>> {
@@ -501,19 +512,17 @@ impl Table {
 
     /// A constraint's name belongs to one of the table's keys, checks or foreign keys.
     pub fn has_constraint(&self, name: &str) -> bool {
-        self.primary_key
-            .as_ref()
-            .is_some_and(|key| key.name == name)
-            || self.checks.iter().any(|check| check.name == name)
-            || self
-                .triggers
-                .iter()
-                .any(|it| it.is_constraint && it.name == name)
-            || self.foreign_keys.iter().any(|key| key.name == name)
-            || self
-                .indexes
-                .iter()
-                .any(|index| index.constraint_oid.is_some() && index.name == name)
+        self.constraint_names().any(|it| it == name)
+    }
+
+    fn constraint_names(&self) -> impl Iterator<Item = &String> {
+        let triggers = self.triggers.iter().filter(|it| it.is_constraint);
+        let indexes = self.indexes.iter().filter(|it| it.constraint_oid.is_some());
+        (self.primary_key.iter().map(|it| &it.name))
+            .chain(self.checks.iter().map(|it| &it.name))
+            .chain(triggers.map(|it| &it.name))
+            .chain(self.foreign_keys.iter().map(|it| &it.name))
+            .chain(indexes.map(|it| &it.name))
     }
 
     fn constraint_oids(&self) -> impl Iterator<Item = ObjectId> {

@@ -2,6 +2,7 @@
 
 use super::Catalog;
 use super::descriptor::*;
+use super::lookups::Key;
 use super::row_types::{DERIVED_ID_STEP, relation_of_rows};
 use crate::context::ExprSettings;
 use std::sync::Arc;
@@ -19,9 +20,9 @@ impl Catalog {
     }
 
     pub fn type_in(&self, schema: ObjectId, name: &str) -> Option<&Arc<NamedType>> {
-        self.types
-            .values()
-            .find(|named| named.schema == schema && named.name == name)
+        self.look_up(Key::name(schema, name))
+            .filter_map(|it| self.named_type(it))
+            .find(|it| it.name == name)
     }
 
     /// Finds a type that a user made, or a row type, by an optionally qualified name along the search path.
@@ -189,30 +190,25 @@ impl Catalog {
     }
 
     fn renew_in_types(&mut self, oid: ObjectId, new: &SqlType) {
-        for other in self
-            .types
-            .values_mut()
-            .filter(|it| it.sql_type.contains(oid))
-        {
-            let types = Arc::make_mut(other).inner_types_mut();
-            types.into_iter().for_each(|own| renew(own, new));
-        }
+        self.types.update(
+            |other| other.sql_type.contains(oid),
+            |other| {
+                let types = other.inner_types_mut();
+                types.into_iter().for_each(|own| renew(own, new));
+            },
+        );
     }
 
     fn renew_in_relations(&mut self, new: &SqlType) {
         let uses = |sql_type: &SqlType| sql_type.contains(new.oid());
-        for table in self.tables.values_mut() {
-            if table.types().any(uses) {
-                let types = Arc::make_mut(table).types_mut();
-                types.into_iter().for_each(|own| renew(own, new));
-            }
-        }
-        for view in self.views.values_mut() {
-            if view.columns.iter().any(|(_, sql_type)| uses(sql_type)) {
-                let columns = &mut Arc::make_mut(view).columns;
-                columns.iter_mut().for_each(|(_, own)| renew(own, new));
-            }
-        }
+        self.tables.update(
+            |table| table.types().any(uses),
+            |table| table.types_mut().into_iter().for_each(|it| renew(it, new)),
+        );
+        self.views.update(
+            |view| view.columns.iter().any(|(_, it)| uses(it)),
+            |view| view.columns.iter_mut().for_each(|(_, it)| renew(it, new)),
+        );
     }
 
     /// Brings a copy of a type up to date.

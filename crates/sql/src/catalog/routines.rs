@@ -2,11 +2,11 @@
 
 use super::Catalog;
 use super::descriptor::ObjectId;
+use super::lookups::Key;
 use super::polymorphic::Polymorphic;
 use crate::access::Grants;
 use crate::ddl::quote_ident;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use types::routine::{Event, Mode, RoutineKind, Timing, Volatility};
 use types::{Error, Result, SqlState, SqlType};
@@ -166,39 +166,18 @@ impl Routine {
     }
 }
 
-#[derive(Clone, Debug, Default)]
-pub(super) struct Routines {
-    pub by_oid: BTreeMap<ObjectId, Arc<Routine>>,
-    by_name: BTreeSet<(Arc<str>, ObjectId)>,
-}
-
-impl Routines {
-    pub fn put(&mut self, routine: Routine) {
-        self.by_name
-            .insert((routine.name.as_str().into(), routine.oid));
-        self.by_oid.insert(routine.oid, Arc::new(routine));
-    }
-
-    pub fn remove(&mut self, oid: ObjectId) {
-        if let Some(routine) = self.by_oid.remove(&oid) {
-            self.by_name.remove(&(routine.name.as_str().into(), oid));
-        }
-    }
-}
-
 impl Catalog {
     /// In any database.
     pub fn has_routines(&self) -> bool {
-        !self.routines.by_oid.is_empty()
+        !self.routines.is_empty()
     }
 
     pub fn routine(&self, oid: ObjectId) -> Option<&Arc<Routine>> {
-        self.routines.by_oid.get(&oid)
+        self.routines.get(&oid)
     }
 
     pub fn routines(&self, database: ObjectId) -> impl Iterator<Item = &Arc<Routine>> {
         self.routines
-            .by_oid
             .values()
             .filter(move |it| it.database == database)
     }
@@ -211,12 +190,6 @@ impl Catalog {
         schema: Option<&str>,
         name: &str,
     ) -> Vec<Arc<Routine>> {
-        let name: Arc<str> = name.into();
-        let named = self
-            .routines
-            .by_name
-            .range((Arc::clone(&name), 0)..=(name, ObjectId::MAX));
-        let named = named.filter_map(|(_, oid)| self.routine(*oid));
         // Temporary routines are found only by their full names.
         let path = search_path
             .iter()
@@ -227,7 +200,9 @@ impl Catalog {
             .chain(schema)
             .filter_map(|it| self.qualifying_schema(database, search_path, it))
         {
-            for routine in named.clone().filter(|it| it.schema == schema.oid) {
+            let named = self.look_up(Key::name(schema.oid, name));
+            let named = named.filter_map(|it| self.routine(it));
+            for routine in named.filter(|it| it.name == name) {
                 if found
                     .iter()
                     .all(|it| it.input_types() != routine.input_types())

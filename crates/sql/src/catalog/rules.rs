@@ -2,6 +2,7 @@
 
 use super::Catalog;
 use super::descriptor::{ObjectId, View};
+use super::lookups::Key;
 use serde::{Deserialize, Serialize};
 use types::routine::Event;
 
@@ -47,8 +48,10 @@ impl View {
 impl Catalog {
     /// The rules of a database, each with its table or view.
     pub fn rules(&self, database: ObjectId) -> impl Iterator<Item = (ObjectId, &Rule)> {
-        let tables = self.tables(database).map(|it| (it.oid, &it.rules));
-        let views = self.plain_views(database).map(|it| (it.oid, &it.rules));
+        let key = Key::Rules(database);
+        let tables = self.tables_under(key).map(|it| (it.oid, &it.rules));
+        let views = self.look_up(key).filter_map(|it| self.view(it));
+        let views = views.map(|it| (it.oid, &it.rules));
         (tables.chain(views)).flat_map(|(oid, all)| all.iter().map(move |it| (oid, it)))
     }
 }

@@ -35,7 +35,7 @@ const REMEMBERED_CHANGES: usize = 16_384;
 /// What one transaction did to an object in the end.
 #[derive(Clone, Debug)]
 pub enum CatalogChange {
-    /// Shared, because each definition and each savepoint copies all changes of its transaction.
+    /// Shared, because definitions and savepoints copy the changes of their transaction.
     Put(Arc<Descriptor>),
     Remove(ObjectId),
 }
@@ -52,6 +52,23 @@ impl CatalogChange {
         match self {
             CatalogChange::Put(descriptor) => catalog.put(Arc::unwrap_or_clone(descriptor)),
             CatalogChange::Remove(oid) => catalog.remove(oid),
+        }
+    }
+}
+
+impl Catalog {
+    /// Takes in what has been committed, with at most one change for each object.
+    pub fn apply(&mut self, changes: Vec<CatalogChange>) {
+        for change in &changes {
+            // Before its schema, by which it is known to be temporary.
+            let relation = self.relation(change.oid());
+            if relation.is_some_and(|it| self.is_temporary_schema(it.schema())) {
+                self.remove(change.oid());
+            }
+        }
+        // Only now: the ids of a temporary table's indexes and constraints may have gone to another table.
+        for change in changes {
+            change.apply(self);
         }
     }
 }
@@ -185,18 +202,10 @@ impl SharedCatalog {
             for (change, committed_at) in changes {
                 next.note_commit(committed_at);
                 if history.is_newest(change.oid(), committed_at) {
-                    // Before its schema, by which it is known to be temporary.
-                    let relation = next.relation(change.oid());
-                    if relation.is_some_and(|it| next.is_temporary_schema(it.schema())) {
-                        next.remove(change.oid());
-                    }
                     newest.push(change);
                 }
             }
-            // Only now: the ids of a temporary table's indexes and constraints may have gone to another table.
-            for change in newest {
-                change.apply(&mut next);
-            }
+            next.apply(newest);
             *self.current.write() = Arc::new(next);
             self.version.fetch_add(1, Ordering::Release);
             history.forget_the_oldest();

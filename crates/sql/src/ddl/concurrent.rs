@@ -60,14 +60,10 @@ impl Footprint {
         let before = &d.statement.catalog;
         let path = Some(&d.statement.settings.search_path[..]);
         let mut found = Footprint::default();
-        for oid in d.changes.keys() {
-            if !d.catalog.shares_descriptor(before, *oid) {
-                d.statement.pace().await?;
-                found.changed.insert(*oid);
-                found
-                    .needed
-                    .extend(new_needs(before, d.catalog, *oid, path));
-            }
+        for oid in d.changed_since(before) {
+            d.statement.pace().await?;
+            found.changed.insert(oid);
+            found.needed.extend(new_needs(before, d.catalog, oid, path));
         }
         for oid in &found.changed {
             // What went by CASCADE may not have been locked.
@@ -100,29 +96,30 @@ impl Footprint {
 
     /// Whether the definition, which began with the picture `before`, has overlooked something that is in `now`.
     pub fn is_outdated(&self, before: &Catalog, now: &Catalog) -> bool {
-        if std::ptr::eq(before, now) {
-            return false;
-        }
-        let differs = |oid: &ObjectId| differs(before, now, *oid);
-        let is_overtaken = |oid: &ObjectId| match self.changed.contains(oid) {
-            true => differs(oid),
-            false => is_upset(before, now, *oid),
-        };
-        self.needed.iter().any(is_overtaken)
-            || (now.object_ids().filter(differs))
-                .any(|oid| !new_needs(before, now, oid, None).is_disjoint(&self.upset))
+        let others = differences(before, now);
+        let is_overtaken =
+            |oid: &ObjectId| self.changed.contains(oid) || is_upset(before, now, *oid);
+        self.needed.intersection(&others).any(is_overtaken)
+            || (others.iter())
+                .any(|oid| !new_needs(before, now, *oid, None).is_disjoint(&self.upset))
     }
 }
 
 /// Whether a definition that began with the picture `before` and has failed with `last` has found on its way, by a lock, that
 /// others had changed something. It may have failed for having seen both states.
 pub(crate) fn has_met_changes(before: &Catalog, last: &Catalog, now: &Catalog) -> bool {
-    let is_met = |oid| !last.shares_descriptor(before, oid) && differs(before, now, oid);
-    !std::ptr::eq(before, now) && before.object_ids().any(is_met)
+    let (own, others) = (last.unshared(before), differences(before, now));
+    (own.intersection(&others)).any(|oid| before.descriptor(*oid).is_some())
+}
+
+fn differences(before: &Catalog, now: &Catalog) -> BTreeSet<ObjectId> {
+    let mut found = now.unshared(before);
+    found.retain(|oid| differs(before, now, *oid));
+    found
 }
 
 fn differs(before: &Catalog, now: &Catalog, oid: ObjectId) -> bool {
-    !now.shares_descriptor(before, oid) && now.descriptor(oid) != before.descriptor(oid)
+    now.descriptor(oid) != before.descriptor(oid)
 }
 
 /// Whether an object has changed in a way that matters to those who need it.

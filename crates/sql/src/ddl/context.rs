@@ -4,6 +4,7 @@ use super::analysis::Analyser;
 use super::cleanup;
 use crate::access::{Privileges, roles};
 use crate::catalog::descriptor::*;
+use crate::catalog::id_map::IdMap;
 use crate::catalog::ids::IdAllocator;
 use crate::catalog::shared::CatalogChange;
 use crate::catalog::store::{self, NameKind};
@@ -19,7 +20,6 @@ use crate::response::Notice;
 use crate::table_codec::{LockOut, table_lock_key};
 use sharding::table_rule::rule_key;
 use sqlparser::ast::DataType;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use txn::Transaction;
 use txn::kv::{Isolation, LockMode, ReadScope, WaitPolicy};
@@ -32,7 +32,7 @@ pub struct DdlContext<'a> {
     /// The transaction's working copy.
     pub catalog: &'a mut Arc<Catalog>,
     /// The last change of each object in this transaction, to be published at commit.
-    pub changes: &'a mut BTreeMap<ObjectId, CatalogChange>,
+    pub changes: &'a mut IdMap<CatalogChange>,
     pub database: ObjectId,
     /// Settings, clock and snapshot for expressions that are evaluated on rows.
     pub statement: &'a StatementContext,
@@ -146,6 +146,14 @@ impl DdlContext<'_> {
         self.changes
             .insert(oid, CatalogChange::Put(descriptor.into()));
         Ok(())
+    }
+
+    /// Those of the transaction's changes that the picture `before` does not have, in the order of their ids.
+    pub(super) fn changed_since(&self, before: &Catalog) -> Vec<ObjectId> {
+        let unshared = self.catalog.unshared(before).into_iter();
+        unshared
+            .filter(|it| self.changes.contains_key(it))
+            .collect()
     }
 
     /// Counts the table's version up and writes it. A successor has the definition from before, and goes.

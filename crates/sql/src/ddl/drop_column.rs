@@ -104,7 +104,7 @@ pub(super) async fn drop_column(
         d.free_name(NameKind::Relation, table.schema, &key.name)
             .await?;
     }
-    let owned = d.catalog.sequences(table.database);
+    let owned = d.catalog.owned_sequences(oid);
     let mut sequences: BTreeSet<ObjectId> = owned
         .filter(|it| it.owned_by == Some((oid, position)))
         .map(|it| it.oid)

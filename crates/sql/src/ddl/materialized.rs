@@ -63,7 +63,7 @@ pub async fn define(
     let before = Arc::clone(d.catalog);
     super::execute(definition, d).await?;
     let is_new = |oid: &ObjectId| before.table(*oid).is_none() && d.catalog.table(*oid).is_some();
-    Ok(d.changes.keys().copied().find(is_new))
+    Ok(d.changed_since(&before).into_iter().find(is_new))
 }
 
 /// A changed query of a materialized view is written as a part of its table. Other descriptors stay as they are.

@@ -142,10 +142,7 @@ pub(super) fn choose_constraint_name(
     label: &str,
 ) -> String {
     choose(&table.name, second, label, |name| {
-        table.has_constraint(name)
-            || d.catalog
-                .tables(table.database)
-                .any(|other| other.schema == table.schema && other.has_constraint(name))
+        table.has_constraint(name) || d.catalog.has_constraint_in(table.schema, name)
     })
 }
 

@@ -16,8 +16,6 @@ use syntax::TableChange;
 use types::Result;
 
 const LABEL: &str = "not_null";
-/// So many characters of a table's name are left in a name that is made of it, however that is cut.
-const STEM_CHARS: usize = 4;
 
 /// Makes a column NOT NULL, under a name if one is given.
 pub(super) fn set(column: &mut Column, name: Option<&Ident>) {
@@ -42,18 +40,11 @@ pub(super) fn settle_names(catalog: &Catalog, table: &mut Table) {
             _ => unnamed.push(at),
         }
     }
-    if unnamed.is_empty() {
-        return;
-    }
-    let stem = String::from_iter(table.name.chars().take(STEM_CHARS));
-    let others = catalog.tables(table.database);
-    let others = others.filter(|it| it.schema == table.schema && it.oid != table.oid);
-    let columns = others.flat_map(|it| &it.columns);
-    let names = columns.filter_map(|it| it.not_null_name.as_deref());
-    let near = Vec::from_iter(names.filter(|it| it.starts_with(&stem)));
     for at in unnamed {
         let name = choose(&table.name, Some(&table.columns[at].name), LABEL, |name| {
-            own.contains(name) || table.has_constraint(name) || near.contains(&name)
+            own.contains(name)
+                || table.has_constraint(name)
+                || catalog.has_not_null_beside(table, name)
         });
         own.insert(name.clone());
         table.columns[at].not_null_name = Some(name);

@@ -68,11 +68,8 @@ pub(super) fn check(catalog: &Catalog, table: &Table) -> Result<()> {
 /// After any definition: no other one names, as a field of such a value, a column that a table has lost or renamed.
 pub(crate) fn check_fields(d: &DdlContext<'_>) -> Result<()> {
     let before = &d.statement.catalog;
-    for oid in d
-        .changes
-        .keys()
-        .filter(|it| before.may_be_column_type(**it))
-    {
+    let changed = d.changed_since(before);
+    for oid in changed.iter().filter(|it| before.may_be_column_type(**it)) {
         let Some((old, new)) = before.table(*oid).zip(d.catalog.table(*oid)) else {
             continue;
         };

@@ -45,12 +45,7 @@ pub(super) async fn set_schema(
             let mut changed = (*table).clone();
             changed.schema = schema.oid;
             d.put_table(changed)?;
-            let owned: Vec<Arc<Sequence>> = d
-                .catalog
-                .sequences(table.database)
-                .filter(|s| s.owned_by.is_some_and(|(owner, _)| owner == table.oid))
-                .cloned()
-                .collect();
+            let owned: Vec<Arc<Sequence>> = d.catalog.owned_sequences(table.oid).cloned().collect();
             for sequence in owned {
                 let sequence = d.lock_sequence(sequence.oid).await?;
                 move_name(d, sequence.schema, schema.oid, &sequence.name, sequence.oid).await?;

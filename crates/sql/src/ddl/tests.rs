@@ -3,6 +3,7 @@
 use super::analysis::{Analysed, Analyser, RowExpression};
 use super::*;
 use crate::catalog::descriptor::*;
+use crate::catalog::id_map::IdMap;
 use crate::catalog::ids::IdAllocator;
 use crate::catalog::sequences::{LOG_AHEAD, Sequences};
 use crate::catalog::shared::{CatalogChange, SharedCatalog};
@@ -14,7 +15,6 @@ use crate::response::{Notice, ResultColumn};
 use crate::table_codec::{Access, TableCodec};
 use crate::test_effects::FixedEffects;
 use sqlparser::ast::Expr;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use txn::kv::*;
 use txn::testing::{MapShards, still_env};
@@ -175,13 +175,10 @@ impl World {
     }
 
     /// Runs statements in one transaction, and leaves it open.
-    async fn open(
-        &mut self,
-        text: &str,
-    ) -> Result<(Transaction, BTreeMap<ObjectId, CatalogChange>)> {
+    async fn open(&mut self, text: &str) -> Result<(Transaction, IdMap<CatalogChange>)> {
         let mut txn = self.coordinator.begin(Isolation::ReadCommitted, false);
         let mut catalog = self.shared.current();
-        let mut changes = BTreeMap::new();
+        let mut changes = IdMap::default();
         let database = self.database();
         let context = self.context(catalog.clone()).await;
         for piece in text.split(';').filter(|piece| !piece.trim().is_empty()) {
@@ -216,7 +213,7 @@ impl World {
         let (mut txn, changes) = self.open(text).await?;
         let committed = txn.commit().await?;
         self.shared
-            .publish(changes.into_values().collect(), committed);
+            .publish(changes.values().cloned().collect(), committed);
         Ok(())
     }
 

@@ -37,8 +37,7 @@ pub(super) async fn truncate(
         if restart {
             let owned: Vec<ObjectId> = d
                 .catalog
-                .sequences(table.database)
-                .filter(|sequence| sequence.owned_by.is_some_and(|(owner, _)| owner == oid))
+                .owned_sequences(oid)
                 .map(|sequence| sequence.oid)
                 .collect();
             for sequence in owned {

@@ -20,7 +20,7 @@ use types::{Error, Result};
 const PROBE: &str = "........pg.renamed........";
 
 fn views_over(d: &DdlContext<'_>, relation: ObjectId) -> Vec<Arc<View>> {
-    let views = d.catalog.views(d.database);
+    let views = d.catalog.views_over(d.database, relation);
     views
         .filter(|view| view.depends_on.contains(&relation))
         .cloned()

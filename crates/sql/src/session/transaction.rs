@@ -13,12 +13,13 @@
 use super::settings::SettingsMark;
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::ObjectId;
+use crate::catalog::id_map::IdMap;
 use crate::catalog::shared::{CatalogChange, SharedCatalog};
 use crate::catalog::temporary_ids::Claim;
 use crate::dml::{ConstraintModes, DeferredChecks};
 use crate::instance::Instance;
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use syntax::Isolation;
 use txn::{SavepointId, Span, Transaction};
@@ -78,9 +79,11 @@ pub struct Active {
 #[derive(Clone)]
 pub struct Working {
     pub catalog: Arc<Catalog>,
-    pub changes: BTreeMap<ObjectId, CatalogChange>,
-    /// Of the committed catalog that the changes were put onto.
-    pub version: u64,
+    pub changes: IdMap<CatalogChange>,
+    /// The committed catalog that the changes lie on.
+    base: Arc<Catalog>,
+    /// That of `base`, or an earlier one.
+    version: u64,
     /// Tables that it has given an index, and that others had not written since its snapshot.
     pub unwritten: BTreeSet<ObjectId>,
 }
@@ -90,26 +93,32 @@ impl Working {
     pub fn new(shared: &SharedCatalog) -> Working {
         // Before the catalog itself: a publication in between is noticed then.
         let version = shared.version();
+        let base = shared.current();
         Working {
-            catalog: shared.current(),
-            changes: BTreeMap::new(),
+            catalog: Arc::clone(&base),
+            base,
+            changes: IdMap::default(),
             unwritten: BTreeSet::new(),
             version,
         }
     }
 
-    /// Puts the changes onto what others have committed meanwhile.
+    /// Takes in what others have committed meanwhile, but for the objects that this transaction has changed.
     pub fn catch_up(&mut self, shared: &SharedCatalog) {
         if self.version == shared.version() {
             return;
         }
-        let newest = Working::new(shared);
-        let mut catalog = (*newest.catalog).clone();
-        for change in self.changes.values() {
-            change.clone().apply(&mut catalog);
-        }
-        self.catalog = Arc::new(catalog);
-        self.version = newest.version;
+        let Working { base, version, .. } = Working::new(shared);
+        let mut others = base.unshared(&self.base);
+        others.retain(|oid| !self.changes.contains_key(oid));
+        let changes = others.into_iter().map(|oid| match base.descriptor(oid) {
+            Some(descriptor) => CatalogChange::Put(descriptor.into()),
+            None => CatalogChange::Remove(oid),
+        });
+        let mut catalog = (*self.catalog).clone();
+        catalog.apply(changes.collect());
+        catalog.note_commit(base.newest());
+        (self.catalog, self.base, self.version) = (Arc::new(catalog), base, version);
     }
 }
 
@@ -294,7 +303,7 @@ impl Active {
     /// Commits, and makes the changed catalog everybody's before the locks on its objects matter.
     pub async fn commit(mut self: Box<Self>, instance: &Instance) -> Result<Timestamp> {
         let at = if let Some(working) = self.working.take() {
-            let changes: Vec<CatalogChange> = working.changes.into_values().collect();
+            let changes: Vec<CatalogChange> = working.changes.values().cloned().collect();
             let pending = instance.catalog.begin_publishing();
             let committed = self.txn.commit().await?;
             instance.catalog.publish(changes, committed);

@@ -120,8 +120,7 @@ impl DdlContext<'_> {
                 ..(*table).clone()
             })?;
         }
-        let sequences = self.catalog.sequences(self.database);
-        let linked = sequences.filter(|it| it.owned_by.is_some_and(|(table, _)| table == oid));
+        let linked = self.catalog.owned_sequences(oid);
         let all: Vec<ObjectId> = linked.map(|sequence| sequence.oid).chain([oid]).collect();
         for oid in all {
             let mut descriptor = self.lock_descriptor(oid).await?;

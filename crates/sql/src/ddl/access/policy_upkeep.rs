@@ -24,23 +24,15 @@ const PROBE: &str = "........pg.probed........";
 
 pub(crate) async fn follow_changes(d: &mut DdlContext<'_>) -> Result<()> {
     let before = Arc::clone(&d.statement.catalog);
-    let changed: Vec<ObjectId> = d
-        .changes
-        .keys()
-        .copied()
-        .filter(|oid| differs(&before, d.catalog, *oid))
-        .collect();
+    let mut changed = d.changed_since(&before);
+    changed.retain(|oid| differs(&before, d.catalog, *oid));
     if changed.is_empty() {
         return Ok(());
     }
     // Which types, functions and schemas a policy names is not kept.
     let concerns_all = changed.iter().any(|oid| before.relation(*oid).is_none());
     let changes_types = changed.iter().any(|oid| before.named_type(*oid).is_some());
-    let tables: Vec<Arc<Table>> = before
-        .tables(d.database)
-        .filter(|it| !it.row_security.policies.is_empty())
-        .cloned()
-        .collect();
+    let tables: Vec<Arc<Table>> = before.tables_with_policies(d.database).cloned().collect();
     for old in tables {
         let Some(table) = d.catalog.table(old.oid).cloned() else {
             continue;

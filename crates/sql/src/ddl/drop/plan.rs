@@ -49,25 +49,16 @@ impl Plan {
     }
 
     fn depend_on_one(&mut self, d: &DdlContext<'_>, table: &Arc<Table>) -> Result<()> {
+        let owned = d.catalog.owned_sequences(table.oid);
+        let mut sequences = BTreeSet::from_iter(owned.map(|it| it.oid));
         for (_, column) in table.live_columns() {
             // OWNED BY may have given the sequence of a serial column to another, or to none.
-            if let Some(sequence) = column.owned_sequence.filter(|_| column.identity.is_some()) {
-                self.sequences.insert(sequence);
-            }
+            sequences.extend(column.owned_sequence.filter(|_| column.identity.is_some()));
         }
-        for sequence in d.catalog.sequences(table.database) {
-            if sequence
-                .owned_by
-                .is_some_and(|(owner, _)| owner == table.oid)
-            {
-                self.sequences.insert(sequence.oid);
-            }
+        for sequence in sequences.iter().filter_map(|it| d.catalog.sequence(*it)) {
+            self.depend_on_values(d, sequence);
         }
-        for sequence in self.sequences.clone() {
-            if let Some(sequence) = d.catalog.sequence(sequence).cloned() {
-                self.depend_on_values(d, &sequence);
-            }
-        }
+        self.sequences.extend(sequences);
         let holders: Vec<ObjectId> = d.catalog.with_ancestors(table).map(|it| it.oid).collect();
         for other in holders
             .iter()
@@ -96,10 +87,9 @@ impl Plan {
 
     /// Finds views over a table or view, and views over those.
     pub fn depend_on_relation(&mut self, d: &DdlContext<'_>, oid: ObjectId, shown: &str) {
-        let views: Vec<Arc<View>> = d.catalog.views(d.database).cloned().collect();
-        for view in views {
+        for view in d.catalog.views_over(d.database, oid) {
             if view.depends_on.contains(&oid) || mentions(&view.query, row_type_oid(oid)) {
-                self.add_view(d, &view, shown);
+                self.add_view(d, view, shown);
             }
         }
     }
@@ -147,7 +137,7 @@ impl Plan {
         d: &DdlContext<'_>,
         sequence: &Sequence,
     ) -> Result<()> {
-        for table in d.catalog.tables(sequence.database) {
+        for table in d.catalog.tables_drawing_from(sequence) {
             for (_, column) in table.live_columns() {
                 if column.owned_sequence == Some(sequence.oid) && column.identity.is_some() {
                     return Err(Error::new(
@@ -174,7 +164,7 @@ impl Plan {
         self.add_defaults_of_views(d, &format!("sequence {}", sequence.name), |column| {
             column.default_sequences().contains(&sequence.oid)
         });
-        for table in d.catalog.tables(sequence.database) {
+        for table in d.catalog.tables_drawing_from(sequence) {
             for (position, column) in table.live_columns() {
                 if column.default_sequences().contains(&sequence.oid)
                     && !self.tables.contains(&table.oid)

@@ -22,14 +22,9 @@ pub(in crate::ddl) async fn follow(
     before: &Catalog,
     only: bool,
 ) -> Result<()> {
-    let written = d
-        .changes
-        .keys()
-        .filter_map(|oid| Some((d.catalog.table(*oid)?, before.table(*oid)?)));
-    let changed: Vec<(ObjectId, Arc<Table>)> = written
-        .filter(|(now, old)| {
-            (now.partitioning.is_some() || now.partition.is_some()) && !Arc::ptr_eq(now, old)
-        })
+    let changed: Vec<(ObjectId, Arc<Table>)> = (d.changed_since(before).into_iter())
+        .filter_map(|oid| d.catalog.table(oid).zip(before.table(oid)))
+        .filter(|(now, _)| now.partitioning.is_some() || now.partition.is_some())
         .map(|(now, old)| (now.oid, Arc::clone(old)))
         .collect();
     for (oid, old) in &changed {

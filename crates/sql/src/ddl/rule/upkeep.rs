@@ -24,7 +24,7 @@ pub(in crate::ddl) async fn follow(d: &mut DdlContext<'_>, before: &Catalog) -> 
         return Ok(());
     }
     // Which of these a rule needs is not kept.
-    let concerns_all = d.changes.keys().any(|oid| {
+    let concerns_all = d.changed_since(before).iter().any(|oid| {
         differs(before.routine(*oid), now.routine(*oid))
             || differs(before.named_type(*oid), now.named_type(*oid))
             || differs(before.schema(*oid), now.schema(*oid))

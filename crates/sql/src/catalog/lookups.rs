@@ -1,0 +1,150 @@
+//! Finding objects by something else than their ids, without going through all of them.
+//!
+//! An object is listed under *keys* that follow from its own descriptor alone, and not from the types in it, which are renewed in
+//! place. So only [`Catalog::put`] and [`Catalog::remove`] change them, and descriptors may come in any order.
+//! Objects are found in the order of their ids, as a scan would find them.
+
+use super::Catalog;
+use super::descriptor::{ObjectId, Sequence, Table, View};
+use super::row_types::DERIVED_ID_STEP;
+use crate::query::type_names::kept_id;
+use rpds::RedBlackTreeSetSync;
+use rustc_hash::FxBuildHasher;
+use std::collections::BTreeSet;
+use std::fmt;
+use std::hash::BuildHasher;
+use std::sync::Arc;
+
+#[derive(Clone, Default)]
+pub(super) struct Lookups(RedBlackTreeSetSync<(Key, ObjectId)>);
+
+/// Without the shape of the tree, which depends on the order of changes.
+impl fmt::Debug for Lookups {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.0.iter()).finish()
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Key {
+    /// A database and the hash of a schema's name; or a schema and that of a type, a routine or a constraint of a table.
+    /// Who looks one up compares the names.
+    Name(ObjectId, u64),
+    /// A sequence, by its table.
+    OwnedBy(ObjectId),
+    /// A table, by a sequence of one of its columns.
+    DrawsFrom(ObjectId),
+    /// A stored query, by a relation that it reads or whose row type it may name.
+    Over(ObjectId),
+    /// A table or view that has rules, by its database.
+    Rules(ObjectId),
+    /// A table that has policies, by its database.
+    Policies(ObjectId),
+}
+
+impl Key {
+    pub fn name(parent: ObjectId, name: &str) -> Key {
+        Key::Name(parent, FxBuildHasher.hash_one(name))
+    }
+}
+
+impl Catalog {
+    /// The sequences that are OWNED BY columns of a table.
+    pub fn owned_sequences(&self, table: ObjectId) -> impl Iterator<Item = &Arc<Sequence>> {
+        (self.look_up(Key::OwnedBy(table))).filter_map(|it| self.sequence(it))
+    }
+
+    /// The tables of its database with a column that the sequence was made for, or whose default calls it.
+    pub fn tables_drawing_from(&self, sequence: &Sequence) -> impl Iterator<Item = &Arc<Table>> {
+        (self.tables_under(Key::DrawsFrom(sequence.oid)))
+            .filter(|it| it.database == sequence.database)
+    }
+
+    /// Those of [`Catalog::views`] that read a relation or name its row type, and perhaps others.
+    pub fn views_over(
+        &self,
+        database: ObjectId,
+        relation: ObjectId,
+    ) -> impl Iterator<Item = &Arc<View>> {
+        let key = Key::Over(relation);
+        let plain = self.look_up(key).filter_map(|it| self.view(it));
+        let materialized = self
+            .look_up(key)
+            .filter_map(|it| self.materialized.get(&it));
+        (plain.chain(materialized)).filter(move |it| it.database == database)
+    }
+
+    pub fn tables_with_policies(&self, database: ObjectId) -> impl Iterator<Item = &Arc<Table>> {
+        self.tables_under(Key::Policies(database))
+    }
+
+    /// Whether a table of the schema has a constraint of this name, other than a NOT NULL.
+    pub fn has_constraint_in(&self, schema: ObjectId, name: &str) -> bool {
+        (self.tables_under(Key::name(schema, name))).any(|it| it.has_constraint(name))
+    }
+
+    /// Whether another table of its schema has a NOT NULL of this name.
+    pub fn has_not_null_beside(&self, table: &Table, name: &str) -> bool {
+        (self.tables_under(Key::name(table.schema, name)))
+            .filter(|it| it.oid != table.oid)
+            .flat_map(|it| &it.columns)
+            .any(|it| it.not_null_name.as_deref() == Some(name))
+    }
+
+    pub(super) fn look_up(&self, key: Key) -> impl Iterator<Item = ObjectId> {
+        (self.lookups.0.range((key, 0)..=(key, ObjectId::MAX))).map(|it| it.1)
+    }
+
+    pub(super) fn tables_under(&self, key: Key) -> impl Iterator<Item = &Arc<Table>> {
+        self.look_up(key).filter_map(|it| self.table(it))
+    }
+
+    /// Changes one object, and lists it under the keys that it has afterwards.
+    pub(super) fn relisting(&mut self, oid: ObjectId, change: impl FnOnce(&mut Catalog)) {
+        let before = self.keys_of(oid);
+        change(self);
+        let now = self.keys_of(oid);
+        for key in before.difference(&now) {
+            self.lookups.0.remove_mut(&(*key, oid));
+        }
+        for key in now.difference(&before) {
+            self.lookups.0.insert_mut((*key, oid));
+        }
+    }
+
+    fn keys_of(&self, oid: ObjectId) -> BTreeSet<Key> {
+        let mut keys = BTreeSet::new();
+        keys.extend(self.schema(oid).map(|it| Key::name(it.database, &it.name)));
+        keys.extend(
+            self.named_type(oid)
+                .map(|it| Key::name(it.schema, &it.name)),
+        );
+        keys.extend(self.routine(oid).map(|it| Key::name(it.schema, &it.name)));
+        let owner = self.sequence(oid).and_then(|it| it.owned_by);
+        keys.extend(owner.map(|(table, _)| Key::OwnedBy(table)));
+        if let Some(view) = self.stored_query(oid) {
+            let named = view.query.split('"').filter_map(kept_id);
+            keys.extend(named.map(|it| Key::Over(it % DERIVED_ID_STEP)));
+            keys.extend(view.depends_on.iter().copied().map(Key::Over));
+            if !view.rules.is_empty() {
+                keys.insert(Key::Rules(view.database));
+            }
+        }
+        if let Some(table) = self.table(oid) {
+            let name = |name: &String| Key::name(table.schema, name);
+            keys.extend(table.constraint_names().map(name));
+            for column in &table.columns {
+                keys.extend(column.not_null_name.as_ref().map(name));
+                keys.extend(column.owned_sequence.map(Key::DrawsFrom));
+                keys.extend(column.default_sequences().into_iter().map(Key::DrawsFrom));
+            }
+            if !table.rules.is_empty() {
+                keys.insert(Key::Rules(table.database));
+            }
+            if !table.row_security.policies.is_empty() {
+                keys.insert(Key::Policies(table.database));
+            }
+        }
+        keys
+    }
+}
