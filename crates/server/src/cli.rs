@@ -195,6 +195,10 @@ pub struct StartArgs {
     #[arg(long, value_enum, value_name = "WHAT", env = "PHANTOMDB_LOOPBACK_AUTH")]
     pub loopback_auth: Option<LoopbackAuth>,
 
+    /// A file whose first line becomes the password of the superuser phantom, if no role has a password yet
+    #[arg(long, value_name = "FILE", env = "PHANTOMDB_INITIAL_PASSWORD_FILE")]
+    pub initial_password_file: Option<PathBuf>,
+
     /// A pg_hba.conf, whose rules alone then decide on logins; read again on SIGHUP and pg_reload_conf()
     #[arg(long, value_name = "FILE", env = "PHANTOMDB_HBA_FILE")]
     pub hba_file: Option<PathBuf>,
@@ -689,7 +693,7 @@ pub struct ProxyArgs {
     #[arg(long)]
     pub proxy_protocol: bool,
 
-    /// Let everybody in without a password, from any machine
+    /// Take clients of any machine without TLS; unless --proxy-protocol is given, nodes that trust the proxy let them all in
     #[arg(long)]
     pub insecure: bool,
 

@@ -76,6 +76,7 @@ pub struct Config {
     /// The authorities whose certificates are logins, a PEM file.
     pub tls_client_ca: Option<PathBuf>,
     pub loopback_auth: LoopbackAuth,
+    pub initial_password_file: Option<PathBuf>,
     /// Rules for logins, and their maps.
     pub hba_file: Option<PathBuf>,
     pub ident_file: Option<PathBuf>,
@@ -124,6 +125,7 @@ struct File {
     tls_key: Option<PathBuf>,
     tls_client_ca: Option<PathBuf>,
     loopback_auth: Option<LoopbackAuth>,
+    initial_password_file: Option<PathBuf>,
     hba_file: Option<PathBuf>,
     ident_file: Option<PathBuf>,
     trusted_proxies: Option<TrustedProxies>,
@@ -308,6 +310,8 @@ impl Config {
                 .loopback_auth
                 .or(file.loopback_auth)
                 .unwrap_or_default(),
+            initial_password_file: (args.initial_password_file.clone())
+                .or(file.initial_password_file),
             hba_file: args.hba_file.clone().or(file.hba_file).map(absolute),
             ident_file: args.ident_file.clone().or(file.ident_file).map(absolute),
             trusted_proxies: (args.trusted_proxies.clone().or(file.trusted_proxies))

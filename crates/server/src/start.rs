@@ -9,6 +9,8 @@
 //! a vital task panics (`panics`) ─► exit 1 at once
 //! ```
 
+mod initial_password;
+
 use crate::cluster::{self, ClusterNode, Doubtful, Listening};
 use crate::cluster_actions::Actions;
 use crate::cluster_views::ClusterViews;
@@ -28,6 +30,7 @@ use crate::tls::{Expiries, Tls, TlsError};
 use crate::wire::{WireServer, is_loopback};
 use membership::service::Intent;
 use node::Store;
+use sql::access::logins::LoginFiles;
 use sql::instance::{Doors, Instance, InstanceOptions};
 use std::io::Write;
 use std::net::SocketAddr;
@@ -82,6 +85,8 @@ pub enum StartError {
     Exposed(String),
     #[error("cannot use the rules for logins: {0}")]
     Rules(String),
+    #[error("cannot set the password in {file}: {why}")]
+    InitialPassword { file: String, why: String },
     #[error("the node stops because its store failed: {}", with_hint(.0))]
     StoreFailed(types::Error),
     #[error(
@@ -209,24 +214,15 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
     };
     let (node, instance, engine) = opened?;
     let store = Arc::clone(&node.store);
-    let has_logins = config.tls_client_ca.is_some() || instance.has_login_with_password();
-    if config.loopback_auth == LoopbackAuth::Password && !has_logins {
+    if let Err(error) = ensure_logins(&config, &instance).await {
         store.shutdown().await;
-        return Err(StartError::Exposed(LOCKED_OUT.to_owned()));
-    }
-    if let Some(address) = exposed_addresses(&config).next()
-        && !config.insecure
-        && !has_logins
-    {
-        store.shutdown().await;
-        return Err(StartError::Exposed(exposed(
-            address,
-            "no role has a password",
-        )));
+        return Err(error);
     }
     let exporter = otlp.map(|it| Exporter::start(it, &instance, store.identity().store));
-    if let Some(rules) = rules.clone() {
-        instance.log_in_by(rules);
+    if let Some(rules) = &rules {
+        instance.log_in_by(rules.clone());
+        // Until now it has not heard of `pg_reload_conf()`. The log has the error.
+        let _ = rules.reload();
     }
     let server = Arc::new(WireServer {
         instance: Arc::clone(&instance),
@@ -621,6 +617,28 @@ fn load_rules(config: &Config) -> Result<Option<Arc<RuleFiles>>, StartError> {
     Ok(Some(rules))
 }
 
+/// Fails if passwords are asked for, and nobody has one.
+async fn ensure_logins(config: &Config, instance: &Arc<Instance>) -> Result<(), StartError> {
+    if let Some(file) = &config.initial_password_file {
+        let set = initial_password::set(instance, file).await;
+        let file = file.display().to_string();
+        return set.map_err(|why| StartError::InitialPassword { file, why });
+    }
+    if config.tls_client_ca.is_some() || instance.has_login_with_password() {
+        return Ok(());
+    }
+    if config.loopback_auth == LoopbackAuth::Password {
+        return Err(StartError::Exposed(LOCKED_OUT.to_owned()));
+    }
+    match exposed_addresses(config).find(|_| !config.insecure) {
+        Some(address) => Err(StartError::Exposed(exposed(
+            address,
+            "no role has a password",
+        ))),
+        None => Ok(()),
+    }
+}
+
 /// Those that other machines can reach, if no rules say what is asked of them.
 fn exposed_addresses(config: &Config) -> impl Iterator<Item = SocketAddr> {
     [Some(config.sql_addr), config.http_addr]
@@ -630,13 +648,13 @@ fn exposed_addresses(config: &Config) -> impl Iterator<Item = SocketAddr> {
 }
 
 const LOCKED_OUT: &str = "with --loopback-auth password nobody could log in: no role has a password.\n\
-     Hint: start without it and ALTER ROLE phantom PASSWORD '…', or give --certs-dir and log in by a certificate.";
+     Hint: give --initial-password-file, or give --certs-dir and log in by a certificate.";
 
 fn exposed(address: SocketAddr, lack: &str) -> String {
     format!(
         "refusing to listen on {address}, which other machines can reach: {lack}.\n\
-         Hint: start on 127.0.0.1, CREATE ROLE … LOGIN PASSWORD '…' there, then start with \
-         --tls-cert and --tls-key. Or write rules into a --hba-file. Or give --insecure to let everybody in without a password."
+         Hint: give --tls-cert and --tls-key, and --initial-password-file if no role has a password yet. \
+         Or write rules into a --hba-file. Or give --insecure to let everybody in without a password."
     )
 }
 

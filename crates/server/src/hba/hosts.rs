@@ -37,6 +37,8 @@ impl Hosts {
             _ => match text.split_once('/') {
                 None => Ok(Hosts::Named(text.to_owned())),
                 Some((ip, bits)) => {
+                    // `0/0` is common. Other short forms do not mean what they seem to: `10.1` is 10.0.0.1.
+                    let ip = if ip == "0" { "0.0.0.0" } else { ip };
                     let parts = ip.parse().ok().zip(bits.parse().ok());
                     let network = parts.and_then(|(ip, bits)| IpNet::new(ip, bits).ok());
                     Hosts::network(network.ok_or_else(|| format!("invalid network \"{text}\""))?)

@@ -101,6 +101,9 @@ impl Reader {
         let files = match directive[0].text.as_str() {
             "include_if_exists" if matches!(path.try_exists(), Ok(false)) => Vec::new(),
             "include" | "include_if_exists" => vec![path],
+            "include_dir" if name[0].text.is_empty() => {
+                return Err("empty configuration directory name".to_owned());
+            }
             "include_dir" => files_in(&path).map_err(|error| unreadable(&path, error))?,
             _ => return Ok(None),
         };

@@ -2,7 +2,7 @@
 
 use super::Attempt;
 use super::lines::Word;
-use regex::Regex;
+use regex::{Regex, RegexBuilder};
 
 pub struct Name {
     pub word: Word,
@@ -13,7 +13,10 @@ pub struct Name {
 impl Name {
     pub fn parse(word: &Word) -> Result<Name, String> {
         let pattern = word.text.strip_prefix('/').map(|pattern| {
-            Regex::new(pattern).map_err(|_| format!("invalid regular expression \"{pattern}\""))
+            let built = RegexBuilder::new(pattern)
+                .dot_matches_new_line(true)
+                .build();
+            built.map_err(|_| format!("invalid regular expression \"{pattern}\""))
         });
         Ok(Name {
             word: word.clone(),

@@ -47,7 +47,7 @@ async fn the_first_rule_that_fits_decides() {
         ("hba", hba),
         ("leavers", "eve, ed\nflo # since May"),
         ("more/2.conf", "host all cy all trust"),
-        ("more/1.conf", "host all cy all md5"),
+        ("more/1.conf", "host /^s.*p$ cy 0/0 md5"),
         ("more/0.conf.old", "host all all all trust"),
     ]);
     let rules = rules.expect("good rules");
@@ -59,6 +59,7 @@ async fn the_first_rule_that_fits_decides() {
         ("bob shop socket", "no pg_hba.conf entry for host \"[local]"),
         ("flo shop 127.0.0.1", "pg_hba.conf rejects"),
         ("cy shop 192.0.2.1", "Md5"),
+        ("cy sh\nop 192.0.2.1", "Md5"),
         ("ann staff 10.1.9.9 tls", "Cert"),
         ("ann staff 10.1.9.9", "no pg_hba.conf entry"),
         ("ann staff 10.2.9.9 tls", "no pg_hba.conf entry"),
@@ -94,6 +95,7 @@ fn no_line_is_passed_over() {
         ("local all all peer map=staff", "--ident-file"),
         ("local all /( md5", "invalid regular expression"),
         ("local all @missing md5", "could not open"),
+        ("include_dir \"\"", "empty"),
         ("include hba", "name each other"),
     ] {
         let error = read(&[("hba", &format!("local all all md5\n{line}"))]).err();

@@ -39,7 +39,10 @@ pub enum Unreached {
 #[derive(Clone, Copy)]
 pub enum FirstWords<'a> {
     /// A StartupMessage.
-    Startup(&'a [u8]),
+    Startup {
+        packet: &'a [u8],
+        is_encrypted: bool,
+    },
     /// A request for TLS, which the node is to answer.
     Tls,
 }
@@ -143,9 +146,12 @@ async fn talk(
 ) -> Result<(Stream<TcpStream>, Vec<u8>), Failure> {
     let node = lease.node();
     let broken = |error| Failure::Broken(node.id, error);
-    let preface = proxy.preface.of(peer);
+    let preface = match words {
+        FirstWords::Startup { is_encrypted, .. } => proxy.preface.of(peer, is_encrypted),
+        FirstWords::Tls => proxy.preface.of(peer, true),
+    };
     let dialled = match words {
-        FirstWords::Startup(_) => proxy.node_tls.dial(&node.sql, preface).await,
+        FirstWords::Startup { .. } => proxy.node_tls.dial(&node.sql, preface).await,
         FirstWords::Tls => dial_plain(&node.sql, preface).await.map(Stream::Plain),
     };
     let mut stream = dialled.map_err(broken)?;
@@ -156,7 +162,7 @@ async fn talk(
         return Err(Failure::Forbidden);
     }
     let said = match words {
-        FirstWords::Startup(startup) => first_answer(&mut stream, startup).await,
+        FirstWords::Startup { packet, .. } => first_answer(&mut stream, packet).await,
         FirstWords::Tls => one_byte(&mut stream).await,
     };
     let said = said.map_err(broken)?;

@@ -25,7 +25,7 @@ use tokio_rustls::rustls::{ClientConfig, crypto};
 /// When connections to nodes are encrypted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum NodeTlsMode {
-    /// To nodes on other machines that offer it
+    /// To nodes on other machines that offer it; with --proxy-protocol, as the client's connection is
     #[default]
     Auto,
     /// Never
@@ -47,23 +47,42 @@ pub enum Preface {
     None,
     /// A header that says that it is the proxy's own.
     Own,
-    Client(SocketAddr),
+    Client {
+        address: SocketAddr,
+        is_encrypted: bool,
+    },
 }
 
 impl Preface {
     /// For a client's connection, given that of the proxy's own.
-    pub fn of(self, client: SocketAddr) -> Preface {
+    pub fn of(self, address: SocketAddr, is_encrypted: bool) -> Preface {
         match self {
             Preface::None => Preface::None,
-            _ => Preface::Client(client),
+            _ => Preface::Client {
+                address,
+                is_encrypted,
+            },
         }
     }
 
     pub fn client(self) -> Option<SocketAddr> {
         match self {
-            Preface::Client(client) => Some(client),
+            Preface::Client { address, .. } => Some(address),
             _ => None,
         }
+    }
+
+    /// A node takes the TLS of a connection for that of the client which it is told of. `None`: the proxy is free to choose, as it tells
+    /// of nobody, or of a client whose words cross no network on their way to it.
+    fn needs_tls(self) -> Option<bool> {
+        let Preface::Client {
+            address,
+            is_encrypted,
+        } = self
+        else {
+            return None;
+        };
+        (is_encrypted || !is_loopback(address.ip())).then_some(is_encrypted)
     }
 }
 
@@ -85,6 +104,10 @@ impl NodeTls {
         })
     }
 
+    pub fn is_required(&self) -> bool {
+        self.mode == NodeTlsMode::Require
+    }
+
     pub fn add_to(&self, expiries: &mut Expiries) {
         expiries.add(Some(&self.connector));
     }
@@ -93,11 +116,10 @@ impl NodeTls {
     pub async fn dial(&self, address: &str, preface: Preface) -> io::Result<Stream<TcpStream>> {
         let dialled = async {
             let stream = connect(address, preface).await?;
+            let is_remote = !is_loopback(stream.peer_addr()?.ip());
             let wanted = match self.mode {
                 NodeTlsMode::Off => false,
-                // A node that is told of a client on another machine asks that for TLS.
-                NodeTlsMode::Auto => (preface.client().into_iter().chain([stream.peer_addr()?]))
-                    .any(|end| !is_loopback(end.ip())),
+                NodeTlsMode::Auto => preface.needs_tls().unwrap_or(is_remote),
                 NodeTlsMode::Require => true,
             };
             if wanted {
@@ -195,5 +217,15 @@ mod tests {
             let name = server_name(address).expect("a name");
             assert_eq!(name.to_str(), host);
         }
+    }
+
+    #[test]
+    fn a_node_sees_the_encryption_of_the_client_that_it_is_told_of() {
+        let [far, near] =
+            [[10, 0, 0, 1], [127, 0, 0, 1]].map(|ip: [u8; 4]| SocketAddr::from((ip, 1)));
+        assert_eq!(Preface::Own.of(far, false).needs_tls(), Some(false));
+        assert_eq!(Preface::Own.of(near, true).needs_tls(), Some(true));
+        assert_eq!(Preface::Own.of(near, false).needs_tls(), None);
+        assert_eq!(Preface::None.of(far, false).needs_tls(), None);
     }
 }

@@ -6,6 +6,7 @@ use crate::proxy::fleet::Node;
 use crate::proxy::frames::Watch;
 use crate::proxy::health::Condition;
 use crate::proxy::limits::{CLOSE_TIMEOUT, DRAIN_RECHECK};
+use crate::proxy::node_tls::Preface;
 use crate::proxy::opening::{self, Client, Encryption, Opening};
 use crate::proxy::relay::{Event, Relay};
 use crate::wire::backend::{Output, Severity};
@@ -127,7 +128,11 @@ async fn session(mut client: Client, peer: SocketAddr, proxy: &Proxy) {
         Ok(slot) => slot,
         Err(error) => return refuse(&mut client.stream, &error).await,
     };
-    match connect(proxy, peer, FirstWords::Startup(&client.startup)).await {
+    let words = FirstWords::Startup {
+        packet: &client.startup,
+        is_encrypted: client.stream.is_encrypted(),
+    };
+    match connect(proxy, peer, words).await {
         Ok(mut connected) => {
             converse(
                 client.stream,
@@ -165,9 +170,10 @@ fn must_be_encrypted(
     peer: SocketAddr,
     proxy: &Proxy,
 ) -> Result<(), Error> {
-    // Also where TLS is handed on: the node would take that of the proxy's own connection for the client's.
+    // Also where the node would take the TLS of the proxy's own connection for the client's.
+    let misleads = proxy.node_tls.is_required() && !matches!(proxy.preface, Preface::None);
     let encrypts = !matches!(proxy.encryption(), Encryption::None);
-    if stream.is_encrypted() || proxy.insecure || may_be_plain(encrypts, peer) {
+    if stream.is_encrypted() || may_be_plain(misleads || encrypts && !proxy.insecure, peer) {
         return Ok(());
     }
     Err(Error::new(
@@ -177,9 +183,9 @@ fn must_be_encrypted(
     .hint("Connect with sslmode=require."))
 }
 
-/// Whether a client at `peer` may talk in the clear to a proxy that does TLS or not.
-fn may_be_plain(encrypts: bool, peer: SocketAddr) -> bool {
-    !encrypts || is_loopback(peer.ip())
+/// Whether a client at `peer` may talk in the clear to a proxy that asks for TLS or not.
+fn may_be_plain(asks_for_tls: bool, peer: SocketAddr) -> bool {
+    !asks_for_tls || is_loopback(peer.ip())
 }
 
 /// How a session came to its end.

@@ -2,7 +2,6 @@
 
 use crate::phase::Phase;
 use crate::tls::Tls;
-use crate::wire::WireServer;
 use crate::wire::authentication::authenticate;
 use crate::wire::backend::{Output, Severity};
 use crate::wire::conversation::{Conversation, End};
@@ -11,6 +10,7 @@ use crate::wire::io::{Gone, Io};
 use crate::wire::limits::{AUTHENTICATION_TIMEOUT, LAST_WORDS_TIMEOUT, MAX_STARTUP_BYTES};
 use crate::wire::startup::{self, Opening, Refusal};
 use crate::wire::stream::{Stream, Transport};
+use crate::wire::{WireServer, proxy_protocol};
 use futures::FutureExt;
 use sql::instance::StartupParams;
 use sql::session::Session;
@@ -45,6 +45,7 @@ pub async fn serve<S: Transport>(
         Ok(opened) => opened,
         Err(Refusal::Silent) => return,
         Err(Refusal::Told(stream, error)) => {
+            proxy_protocol::note_unexpected(&input.take_rest(), peer);
             let mut io = Io {
                 stream,
                 notices: Default::default(),

@@ -5,19 +5,22 @@
 
 use crate::wire::is_loopback;
 use ipnet::IpNet;
+use parking_lot::Mutex;
 use proxy_header::{Error, ProxiedAddress, ProxyHeader};
 use serde::Deserialize;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// Some load balancers send the header only with the client's first bytes.
 const HEADER_TIMEOUT: Duration = crate::wire::limits::AUTHENTICATION_TIMEOUT;
 /// Addresses take about a hundred; the rest is for what clouds add.
 const MAX_HEADER_BYTES: usize = 4 << 10;
+/// A balancer that is set up wrongly fails with each of its health checks.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Addresses or networks, with commas between them.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
@@ -38,7 +41,10 @@ impl TrustedProxies {
         let told = tokio::time::timeout(HEADER_TIMEOUT, read(stream)).await?;
         let told = told.inspect_err(|error| {
             if error.kind() == io::ErrorKind::InvalidData {
-                tracing::warn!(%proxy, "a connection from --trusted-proxies has no PROXY header");
+                warn(
+                    proxy,
+                    "a connection from --trusted-proxies has no PROXY header",
+                );
             }
         })?;
         // A loopback address there is of the proxy's machine, which need not be this one.
@@ -88,6 +94,26 @@ pub fn header(client: Option<SocketAddr>, node: SocketAddr) -> Vec<u8> {
     let mut bytes = Vec::new();
     (header.encode_v2(&mut bytes)).expect("two addresses of one family");
     bytes
+}
+
+/// Tells the log if what was refused as a client's first packet is a header. Drivers show no error that comes so early.
+pub fn note_unexpected(bytes: &[u8], peer: Option<SocketAddr>) {
+    let is_header = bytes.starts_with(b"PROXY ") || bytes.starts_with(b"\r\n\r\n\0");
+    if let Some(proxy) = peer.filter(|_| is_header) {
+        warn(
+            proxy,
+            "a connection with a PROXY header is not from --trusted-proxies",
+        );
+    }
+}
+
+fn warn(proxy: SocketAddr, what: &str) {
+    static LAST: Mutex<Option<Instant>> = Mutex::new(None);
+    let mut last = LAST.lock();
+    if last.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
+        *last = Some(Instant::now());
+        tracing::warn!(%proxy, "{what}");
+    }
 }
 
 async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<SocketAddr>> {

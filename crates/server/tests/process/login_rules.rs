@@ -98,6 +98,37 @@ fn each_method_asks_for_its_own_proof() {
         admin("SELECT passwd IS NULL FROM pg_shadow WHERE usename = 'anne'"),
         "t"
     );
+    for empty in [
+        ::sql::access::md5_password::of("", "bob"),
+        ::sql::ddl::scram::verifier("", b"salt", 1).expect("a verifier"),
+    ] {
+        let statements = format!(
+            "ALTER ROLE bob PASSWORD '{empty}'; SELECT passwd IS NULL FROM pg_shadow WHERE usename = 'bob'"
+        );
+        assert_eq!(sql(home, &node, &socket, &statements).as_deref(), Ok("t"));
+    }
+}
+
+#[test]
+fn the_initial_password_replaces_no_other() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (home, file) = (folder.path(), folder.path().join("password"));
+    let option = format!("--initial-password-file={}", file.display());
+    let start = || run(home, ANY_PORT, "", &[&option, "--loopback-auth=password"]);
+    fs::write(&file, "\n").expect("a file");
+    assert!(start().err().is_some_and(|it| it.stderr.contains("empty")));
+    fs::write(&file, "first\n").expect("a file");
+    for password in ["password=first", "password=second"] {
+        let node = start().expect("a node");
+        sql(
+            home,
+            &node,
+            password,
+            "ALTER ROLE phantom PASSWORD 'second'",
+        )
+        .expect(password);
+        node.stop();
+    }
 }
 
 #[test]
@@ -153,4 +184,11 @@ async fn rules_see_the_client_behind_a_proxy() {
         .query_one("SELECT host(inet_client_addr())", &[])
         .await;
     assert_eq!(row.expect("a row").get::<_, &str>(0), "127.0.0.7");
+
+    // Without a header. The log tells of that once, and not with each health check.
+    for _ in 0..3 {
+        assert!(sql(home, &node, "", "SELECT 1").is_err());
+    }
+    node.signal("TERM");
+    assert_eq!(node.ended().stderr.matches("no PROXY header").count(), 1);
 }

@@ -70,10 +70,20 @@ fn apply(change: &RoleChange, d: &DdlContext<'_>, role: &mut Role, verb: &str) -
         role.valid_until = Some(end);
     }
     if let Some(password) = &change.password {
-        let password = password.as_ref().filter(|text| !text.is_empty());
+        let password = password
+            .as_ref()
+            .filter(|text| !is_empty_password(text, &role.name));
         role.password = password.map(|text| stored_password(d, text)).transpose()?;
     }
     Ok(())
+}
+
+/// As in PostgreSQL, an empty password is none, also if it comes hashed. Verifiers that are costlier than ours are not tried.
+fn is_empty_password(text: &str, role: &str) -> bool {
+    match scram::Verifier::parse(text).filter(|it| it.iterations <= scram::ITERATIONS) {
+        Some(it) => scram::verifier("", &it.salt, it.iterations).is_ok_and(|empty| empty == text),
+        None => text.is_empty() || text == md5_password::of("", role),
+    }
 }
 
 /// A password that is a verifier or an MD5 hash already is kept; others are turned into a verifier.
