@@ -20,6 +20,7 @@ mod locality;
 mod locks;
 mod lulls;
 mod numbers;
+mod outbox;
 mod paths;
 mod pools;
 mod pruning;

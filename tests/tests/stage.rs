@@ -42,15 +42,23 @@ impl Stage {
         let executor = Executor::new(dice.fork());
         let env = executor.machines().env(NodeId(0));
         let disk = Arc::new(SimDisk::new());
-        let store = node::testing::open_alone(disk, env.clone(), node::Options::default());
+        let store = node::testing::open_alone(disk, env, node::Options::default());
         let store = store.expect("an empty disk");
         let mut stage = Stage {
             executor,
-            store: Arc::clone(&store),
+            store,
             players: Vec::new(),
             last: String::new(),
             runtime: Arc::new(runtime.expect("a runtime")),
         };
+        stage.add_gateway(sessions);
+        stage
+    }
+
+    /// Further sessions, of an instance that shares only the store with the others.
+    pub fn add_gateway(&mut self, sessions: usize) {
+        let env = self.executor.machines().env(NodeId(0));
+        let store = Arc::clone(&self.store);
         let opened = Arc::new(Mutex::new(None));
         let (result, inside) = (Arc::clone(&opened), env.clone());
         let open = async move {
@@ -60,7 +68,7 @@ impl Stage {
             *result.lock() = Some(instance.expect("a new catalog"));
         };
         env.spawn.spawn("open", Box::pin(open));
-        stage.run_until(|_| opened.lock().is_some());
+        self.run_until(|_| opened.lock().is_some());
         let instance = opened.lock().take().expect("it has run");
         for _ in 0..sessions {
             let (orders, mut given) = mpsc::unbounded::<String>();
@@ -75,13 +83,12 @@ impl Stage {
                 }
             };
             env.spawn.spawn("player", Box::pin(life));
-            stage.players.push(Player {
+            self.players.push(Player {
                 orders,
                 answer,
                 is_busy: false,
             });
         }
-        stage
     }
 
     fn run_until(&mut self, done: impl Fn(&Stage) -> bool) {

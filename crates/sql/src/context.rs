@@ -8,6 +8,7 @@ use crate::dml::ConstraintModes;
 use crate::query::common_rows::CommonRows;
 use crate::query::{KeptRows, LargeValues};
 use crate::session::listed::{ListedCursor, ListedStatement};
+use crate::session::own_id::OwnId;
 use crate::waiting::Calls;
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -15,6 +16,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 use txn::kv::{Key, ScanPage, ScanRequest, Shards, Span, Value};
 use types::long_work::Many;
+use types::packed::xid::Xid;
 use types::{Error, MaybeReady, Result, Row, TimeZone, Timestamp};
 
 /// A read-only view of the database at one timestamp, with the transaction's own writes on top.
@@ -350,6 +352,12 @@ impl SessionContext {
         self.cancel.check()
     }
 
+    /// The `xmin` of the rows that a transaction writes. It stays the same from the first call on.
+    pub fn xmin_of(&self, txn: txn::TxnId) -> Xid {
+        let own = self.effects.own_id().and_then(|own| own.fix_xmin(txn));
+        own.unwrap_or_else(|| Xid(txn.number()))
+    }
+
     /// How to wait for a lock from now on.
     pub fn wait_policy(&self) -> txn::kv::WaitPolicy {
         let deadline_nanos = self
@@ -436,13 +444,9 @@ pub trait SessionEffects: Send + Sync {
     )> {
         Err(Error::unsupported("looking at sessions in this place"))
     }
-    /// Tells this transaction from the others of its gateway.
-    fn transaction_number(&self) -> i64 {
-        0
-    }
-    /// Whether PostgreSQL would have given the transaction a number by now: it has changed rows, or was asked for it.
-    fn has_number(&self) -> bool {
-        false
+    /// Of the session's transaction.
+    fn own_id(&self) -> Option<&OwnId> {
+        None
     }
     /// The client's statement, as `pg_stat_activity` shows it.
     fn current_query(&self) -> Option<String> {

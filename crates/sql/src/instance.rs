@@ -29,6 +29,7 @@ use crate::session::activity::{Activity, Encryption};
 use crate::session::settings::Settings;
 use crate::session::shared::SessionShared;
 use crate::session::{Identity, Session};
+use crate::transaction_ids::TransactionIds;
 use admission::Chore;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -139,6 +140,7 @@ pub struct Instance {
     pub runtime: Runtime,
     pub sequences: Sequences,
     pub ids: IdAllocator,
+    pub(crate) transaction_ids: Arc<TransactionIds>,
     pub(crate) temporary_ids: Mutex<TemporaryIds>,
     pub plans: PlanCache,
     pub row_ids: Arc<RowIds>,
@@ -232,6 +234,7 @@ impl Instance {
             catalog: SharedCatalog::new(catalog, at),
             sequences: Sequences::new(coordinator.clone()),
             ids: IdAllocator::new(coordinator.clone()),
+            transaction_ids: TransactionIds::new(coordinator.clone(), env.clone()),
             temporary_ids: Mutex::default(),
             plans: PlanCache::new(options.query_memory_bytes / 8),
             row_ids: Arc::new(RowIds::new(coordinator.clone())),
@@ -266,6 +269,7 @@ impl Instance {
         instance.watch_jobs();
         instance.watch_standing_jobs();
         instance.watch_temporary_schemas();
+        instance.sweep_transaction_ids();
         Ok(instance)
     }
 

@@ -43,6 +43,7 @@ pub mod statistics;
 pub mod streams;
 pub mod subscriptions;
 pub mod table_codec;
+mod transaction_ids;
 pub mod vectors;
 pub mod waiting;
 mod walk;

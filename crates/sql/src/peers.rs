@@ -43,6 +43,9 @@ pub(crate) const PICK_ROWS: u8 = NOTIFIED + 6;
 /// A message: sagas are due in a partition that the receiver runs ([`crate::sagas`]).
 pub(crate) const SAGAS_DUE: u8 = NOTIFIED + 8;
 
+/// A message: the ids of the sender's transactions (`transaction_ids`).
+pub(crate) const RUNNING_IDS: u8 = NOTIFIED + 9;
+
 /// A node that takes longer is left out of views, and neither serves a sequence nor picks rows.
 const PATIENCE: Duration = Duration::from_secs(2);
 
@@ -89,6 +92,7 @@ impl Instance {
         if self.peers.set(peers).is_ok() {
             self.watch_advisory_locks();
             self.tell_of_snapshots();
+            self.tell_of_transaction_ids();
         }
     }
 
@@ -239,6 +243,7 @@ impl Instance {
             Some((&NOTIFIED, _)) => self.hub.wake(),
             Some((&CANCEL_SLICE, id)) => self.slices.cancel(id),
             Some((&OLDEST_SNAPSHOT, body)) => self.hear_of_snapshot(body),
+            Some((&RUNNING_IDS, body)) => self.transaction_ids.hear(body),
             Some((&SAGAS_DUE, body)) => self.hear_of_due(body),
             _ => {}
         }

@@ -164,11 +164,6 @@ impl AdvisoryLocks {
         id
     }
 
-    /// [`TxnId::number`] of the session's transaction.
-    pub fn transaction_number(&self) -> i64 {
-        self.state.lock().transaction.number()
-    }
-
     /// What the names of all of the session's present locks have in common, those of rows too.
     pub fn session(&self) -> TxnId {
         self.state.lock().transaction.session()

@@ -137,12 +137,10 @@ impl TxnId {
         TxnId(self.0 & !Self::RELATIVE_BITS | u128::from(number) << Self::RELATIVE_SHIFT)
     }
 
-    /// What SQL calls the transaction. No other one of the gateway has this number, and later ones have higher numbers unless
-    /// their sessions hold advisory locks. Each life of a gateway begins at a random place.
-    ///
-    /// The lower 32 bits, which rows keep, are from 3 up, as in PostgreSQL, and fit a signed integer.
-    pub fn number(self) -> i64 {
-        /// Values of the lower half: a prime, so that steps of any size come by all of them.
+    /// The `xmin` of its rows, unless it has an id before it writes (decisions 41 and 67). A gateway counts from a random place in
+    /// each of its lives. The numbers are from 3 up, as in PostgreSQL, and fit a signed integer.
+    pub fn number(self) -> u32 {
+        /// How many there are: a prime, so that steps of any size come by all of them.
         const CYCLE: u64 = (1 << 31) - 19;
         /// Between two names of a session: more than a gateway counts, and far from a multiple of the cycle.
         const RELATIVE_STEP: u64 = (1 << 41) + 1_327_217_885;
@@ -150,7 +148,7 @@ impl TxnId {
         let (life, own) = ((self.0 >> 64) as u64, self.0 as u64);
         let counted = self.session().0 as u64 + (own >> Self::RELATIVE_SHIFT) * RELATIVE_STEP;
         let place = life % CYCLE + counted;
-        (((place / CYCLE) << 32) | (FIRST + place % CYCLE)) as i64
+        (FIRST + place % CYCLE) as u32
     }
 
     /// What all names of a session have in common.

@@ -20,6 +20,7 @@ pub mod cstring;
 pub mod cube;
 pub mod geometry;
 pub mod hstore;
+pub mod id_snapshot;
 pub mod inet;
 pub mod jsonpath;
 pub mod lquery;
@@ -56,6 +57,8 @@ pub static KINDS: &[&Kind] = &[
     &geometry::POINT,
     &geometry::POLYGON,
     &hstore::HSTORE,
+    &id_snapshot::PG_SNAPSHOT,
+    &id_snapshot::TXID_SNAPSHOT,
     &inet::CIDR,
     &inet::INET,
     &jsonpath::JSONPATH,
@@ -88,6 +91,7 @@ pub static KINDS: &[&Kind] = &[
     &vector::VECTOR,
     &xid::CID,
     &xid::XID,
+    &xid::XID8,
     &xml::XML,
 ];
 
@@ -400,6 +404,8 @@ mod tests {
             "earth" => &["(0, 0, 6378168)", "(6378168, 0, 0)"],
             "tid" => &["(0,1)", "\\x0001", "(0,2)", "(9,7)", "(10,0)"],
             "cid" | "xid" => &["2", "4294967295"],
+            "xid8" => &["0", "4294967296", "18446744073709551615"],
+            "pg_snapshot" | "txid_snapshot" => &["3:3:", "10:20:10,14"],
             "hstore" => &["", r#""a"=>"1", "bb"=>NULL"#],
             "cidr" => &["10.0.0.0/8", "10.0.0.0/16", "::/0"],
             "inet" => &["10.9.0.1/8", "10.0.0.0/16", "10.0.0.1", "::1"],

@@ -75,11 +75,8 @@ impl SqlType {
             "record" => SqlType::Record,
             "bit" if modifiers.is_empty() => return BIT.declared(&[1]),
             "\"bit\"" => return BIT.declared(modifiers),
-            "xid8"
-            | "event_trigger"
+            "event_trigger"
             | "aclitem"
-            | "pg_snapshot"
-            | "txid_snapshot"
             | "regcollation"
             | "pg_node_tree"
             | "pg_ndistinct"

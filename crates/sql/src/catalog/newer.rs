@@ -6,10 +6,11 @@ use super::publications::Member;
 use super::routines::pseudo;
 use types::SqlType;
 use types::packed::cube::CUBE;
+use types::packed::id_snapshot::{PG_SNAPSHOT, TXID_SNAPSHOT};
 use types::packed::lquery::LQUERY;
 use types::packed::tid::TID;
 use types::packed::vector::{HALFVEC, SPARSEVEC};
-use types::packed::xid::CID;
+use types::packed::xid::{CID, XID8};
 use types::packed::xml::XML;
 
 const ROWS: &str = "a table's row type within another type";
@@ -90,6 +91,9 @@ fn newer_type(sql_type: &SqlType) -> Option<&'static str> {
         }
         own if own.as_made_range().is_some() => Some("a range type"),
         own if CID.is(own) => Some("the type cid"),
+        own if XID8.is(own) => Some("the type xid8"),
+        own if PG_SNAPSHOT.is(own) => Some("the type pg_snapshot"),
+        own if TXID_SNAPSHOT.is(own) => Some("the type txid_snapshot"),
         own if TID.is(own) => Some("the type tid"),
         own if HALFVEC.is(own) => Some("the type halfvec"),
         own if SPARSEVEC.is(own) => Some("the type sparsevec"),

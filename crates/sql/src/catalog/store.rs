@@ -51,6 +51,7 @@ pub(crate) const NOTIFICATIONS: u32 = 20;
 pub(crate) const STATISTICS: u32 = 21;
 pub(crate) const SLOTS: u32 = 40;
 pub(crate) const BACKUPS: u32 = 41;
+pub(crate) const TRANSACTION_IDS: u32 = 67;
 /// Those that a backup has. A restore makes names and rules anew.
 pub(crate) const BACKED_UP: [u32; 3] = [DESCRIPTORS, COUNTERS, SEQUENCES];
 

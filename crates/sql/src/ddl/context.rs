@@ -99,7 +99,7 @@ impl DdlContext<'_> {
 
     /// The `xmin` of the rows that it writes.
     pub(super) fn xid(&self) -> types::packed::xid::Xid {
-        types::packed::xid::Xid::of(self.txn.id().number())
+        self.statement.xmin_of(self.txn.id())
     }
 
     pub(super) fn is_superuser(&self) -> bool {

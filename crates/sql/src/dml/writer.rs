@@ -86,8 +86,8 @@ pub struct Writer<'a> {
     pub events: Vec<Begun>,
     /// Tells whether routines have run statements of their own since it began.
     statement: u32,
-    /// The `xmin` of the rows that it writes.
-    xid: Xid,
+    /// See [`Writer::xid`].
+    xid: std::sync::OnceLock<Xid>,
     claims: regions::Claims,
     /// The partitions that rows have come to.
     entered: BTreeSet<ObjectId>,
@@ -130,7 +130,7 @@ impl<'a> Writer<'a> {
         Writer {
             events: Vec::new(),
             statement: txn.statements(),
-            xid: Xid::of(txn.id().number()),
+            xid: Default::default(),
             is_origin: true,
             set,
             txn,
@@ -149,6 +149,11 @@ impl<'a> Writer<'a> {
             load_keys: LoadKeys::RowIds,
             failed_row: None,
         }
+    }
+
+    /// The `xmin` of the rows that it writes. Not known before the first, whose values may ask for the transaction's id.
+    fn xid(&self) -> Xid {
+        *self.xid.get_or_init(|| self.ctx.xmin_of(self.txn.id()))
     }
 
     fn note_rows(&self, prepared: &Prepared, what: fn(u16) -> Use, rows: usize) {
@@ -214,8 +219,8 @@ impl<'a> Writer<'a> {
             }
             self.txn.delete(key.clone())?;
         }
-        let value = codec.encode_row(&new, self.xid)?;
-        codec.set_xmin(&mut new, self.xid);
+        let value = codec.encode_row(&new, self.xid())?;
+        codec.set_xmin(&mut new, self.xid());
         self.txn.put(new_key.clone(), value)?;
         self.note_rows(prepared, Use::Update, 1);
         self.change_entries(prepared, Some((key, old)), Some((&new_key, &new)))?;
@@ -327,7 +332,7 @@ impl<'a> Writer<'a> {
         if let Some(mark) = successor.mark(self.txn.id()) {
             return self.txn.put(mark, Value::new());
         }
-        let (xid, ctx) = (self.xid, self.ctx);
+        let (xid, ctx) = (self.xid(), self.ctx);
         let entries =
             |row: &Row| successor.entries(row, xid, |index| prepared.index_values(index, row, ctx));
         let old = old.map(entries).transpose()?.unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Functions that reach other sessions, at any node; and the present transaction's number.
+//! Functions that reach other sessions, at any node.
 
 use super::define::{Definitions, int4, int8, oid, out_of_range, text_array};
 use super::{Registry, Volatility};
@@ -70,24 +70,6 @@ pub(super) fn register(registry: &mut Registry) {
     d.strict("set pg_listening_channels() text[]", |context, _| {
         Ok(text_array(context.effects.channels().into_iter().map(Some)))
     });
-    for signature in [
-        "txid_current_if_assigned() int8",
-        "pg_current_xact_id_if_assigned() int8",
-    ] {
-        d.strict(signature, |context, _| {
-            Ok(
-                match context.effects.has_number() || context.view.overlay.is_some() {
-                    true => Datum::Int8(context.effects.transaction_number()),
-                    false => Datum::Null,
-                },
-            )
-        });
-    }
-    for signature in ["txid_current() int8", "pg_current_xact_id() int8"] {
-        d.strict(signature, |context, _| {
-            Ok(Datum::Int8(context.effects.transaction_number()))
-        });
-    }
 }
 
 /// It is there with and without its extension.

@@ -102,9 +102,9 @@ pub(super) fn register_ages(registry: &mut Registry) {
         use types::packed::{Value, xid::Xid};
         match Xid::unpack(&args[0])? {
             Xid(number) if number <= Xid::FROZEN.0 => Ok(Datum::Int4(i32::MAX)),
-            own if own == Xid::of(ctx.effects.transaction_number()) => Ok(Datum::Int4(0)),
+            own if Some(own) == ctx.effects.own_id().and_then(|it| it.xmin()) => Ok(Datum::Int4(0)),
             _ => Err(types::Error::unsupported("the age of another transaction")
-                .detail("Transaction ids tell transactions apart, and have no order.")),
+                .detail("Values of xmin tell transactions apart, and have no order.")),
         }
     });
 }

@@ -30,6 +30,11 @@ static FUNCTIONS: LazyLock<Vec<Function>> = LazyLock::new(|| {
                 arguments: types.filter_map(|oid| oid.parse().ok()).collect(),
             })
         })
+        .chain(super::routines::built_in().map(|it| Function {
+            oid: it.oid,
+            name: &it.name,
+            arguments: it.input_types(),
+        }))
         .collect()
 });
 
@@ -67,7 +72,7 @@ fn parts(text: &str) -> Option<(&str, Option<Vec<u32>>)> {
     Some((name.trim(), Some(types.collect::<Option<_>>()?)))
 }
 
-/// The function of the file that is called so, if there is exactly one.
+/// The function of the file, or the built-in routine, that is called so, if there is exactly one.
 pub fn oid_of(text: &str) -> Option<u32> {
     let (name, arguments) = parts(text)?;
     let mut found = FUNCTIONS.iter().filter(|function| {

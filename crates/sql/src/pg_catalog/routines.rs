@@ -9,7 +9,7 @@ use crate::catalog::routines::{Enabled, Routine, pseudo};
 use crate::catalog::store::BOOTSTRAP_ROLE_OID;
 use crate::context::StatementContext;
 use crate::query::type_names::kept_id;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 use types::routine::{Event, Mode, RoutineKind, Timing, Volatility};
 use types::{Datum, Result, Row, SqlType};
 
@@ -25,14 +25,23 @@ fn list(is_shown: bool, element: SqlType, values: impl Iterator<Item = Datum>) -
     }
 }
 
+/// The functions of `pg_catalog` that are planned as routines.
+pub(super) fn built_in() -> impl Iterator<Item = &'static Arc<Routine>> {
+    (crate::large_objects::routines::ALL.iter())
+        .chain(crate::ddl::events::ROUTINES.iter())
+        .chain(crate::transaction_ids::routines::ALL.iter())
+}
+
 pub fn pg_proc(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_proc")?;
     out.rows = definitions::pg_proc(ctx)?;
     static UNLISTED: LazyLock<Result<Vec<Row>>> = LazyLock::new(unlisted_rows);
     out.rows.extend(UNLISTED.clone()?);
-    let built_in = crate::large_objects::routines::ALL.iter();
-    let built_in = built_in.chain(crate::ddl::events::ROUTINES.iter());
-    for it in built_in.chain(ctx.catalog.routines(database(ctx))) {
+    let built_in: Vec<&Arc<Routine>> = built_in().collect();
+    for it in built_in
+        .into_iter()
+        .chain(ctx.catalog.routines(database(ctx)))
+    {
         let all = || it.parameters.iter();
         let has_modes = all().any(|it| it.mode != Mode::In);
         let variadic = all().find(|it| it.mode == Mode::Variadic).map(|it| {

@@ -23,6 +23,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use types::{Datum, Error, Result, SqlState, SqlType};
 
+/// Where an expression stands that is no part of a query.
+pub(super) const LONE_CLAUSE: &str = "this expression";
+
 /// Nesting of expressions and queries that analysis follows, in levels. Analysis of one level takes
 /// a few kilobytes of stack, and worker threads have two megabytes.
 const MAX_NESTING: usize = 160;
@@ -198,10 +201,7 @@ impl<'p> Binder<'p> {
         if let Some((to, _)) = target {
             self.expect_fields(expr, to)?;
         }
-        let typed = self.expr(
-            expr,
-            &super::expressions::Site::plain(scope, "this expression"),
-        )?;
+        let typed = self.expr(expr, &super::expressions::Site::plain(scope, LONE_CLAUSE))?;
         match target {
             Some((to, context)) => {
                 if typed.is_unknown() || self.can_cast(&typed.ty, to, context) {
@@ -319,6 +319,9 @@ impl<'p> Binder<'p> {
     pub fn coerce(&mut self, typed: Typed, to: &SqlType, explicit: bool) -> Result<Typed> {
         match self.user_cast(&typed.ty, to, super::casts::cast_context(explicit)) {
             Some(cast) => self.apply_cast(cast, typed, to, explicit),
+            None if types::packed::xid::XID.is(to) => {
+                self.coerce_built_in(self.before_cast_to_xid(typed), to, explicit)
+            }
             None => self.coerce_built_in(typed, to, explicit),
         }
     }

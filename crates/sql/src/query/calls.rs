@@ -215,6 +215,10 @@ impl Binder<'_> {
                 )?;
                 self.call("pg_sleep", vec![seconds])
             }
+            "mod" if arguments.len() == 2 => {
+                let left = self.before_operator("%", arguments[0].clone(), &arguments[1]);
+                self.call(name, vec![left, arguments[1].clone()])
+            }
             "coalesce" if !arguments.is_empty() => {
                 let bound = self.coalesce(arguments, "COALESCE")?;
                 let ty = bound[0].ty.clone();

@@ -10,11 +10,6 @@ use types::{Error, SqlType};
 const FUNCTIONS: &[(&str, &str)] = &[
     ("full-text search", "ts_stat ts_debug ts_parse"),
     (
-        "a snapshot of transaction ids",
-        "pg_current_snapshot pg_snapshot_xmin pg_snapshot_xmax pg_snapshot_xip pg_visible_in_snapshot txid_current_snapshot \
-         txid_snapshot_xmin txid_snapshot_xmax txid_snapshot_xip txid_visible_in_snapshot",
-    ),
-    (
         "asking for a transaction by its id",
         "pg_xact_status txid_status pg_xact_commit_timestamp",
     ),

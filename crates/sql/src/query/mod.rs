@@ -105,6 +105,7 @@ mod ordering;
 mod outer_aggregates;
 pub(crate) mod output_columns;
 pub mod overload;
+mod own_xmin;
 pub(crate) mod partitions;
 mod pauses;
 pub mod permission;

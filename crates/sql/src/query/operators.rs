@@ -439,7 +439,7 @@ impl<'p> Binder<'p> {
         let (left, right) = if symbol == "||" {
             self.texts_for_concatenation(left, right)?
         } else {
-            (left, right)
+            (self.before_operator(symbol, left, &right), right)
         };
         let types = [left.ty.clone(), right.ty.clone()];
         let overloads =

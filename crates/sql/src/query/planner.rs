@@ -303,7 +303,7 @@ impl<'a> Planner<'a> {
         let scope = binder.surrounded(|binder| {
             let (_, scope) = binder.from(from, None)?;
             binder.names_met = Some(Vec::new());
-            binder.expr(expr, &Site::plain(&scope, "this expression"))?;
+            binder.expr(expr, &Site::plain(&scope, super::binder::LONE_CLAUSE))?;
             Ok(scope)
         })?;
         let meaning = |(name, value): (ast::Expr, Expr)| {

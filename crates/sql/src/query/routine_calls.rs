@@ -13,6 +13,7 @@ use crate::ddl::quote_ident;
 use crate::direct::{Input, Scalar};
 use crate::functions::{ScalarFunction, Volatility, signature};
 use crate::routines::{Callee, Evaluation, Variables, program};
+use crate::transaction_ids::routines::IdFunction;
 use crate::walk::Walk;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -422,9 +423,14 @@ impl Binder<'_> {
         self.saw_volatility(volatility);
         let call = call_of(callee.clone(), volatility, arguments);
         let mut calls = around.calls.map(|calls| calls.lock());
-        calls
-            .iter_mut()
-            .for_each(|calls| calls.add(routine.volatility));
+        match &mut calls {
+            // It reads no rows. The session only keeps its value for a query's plan: rows to insert stay in batches.
+            Some(calls) if IdFunction::of(&routine).is_some_and(IdFunction::tells_id) => {
+                calls.needs_session |= is_ahead || site.clause != super::binder::LONE_CLAUSE;
+            }
+            Some(calls) => calls.add(routine.volatility),
+            None => {}
+        }
         if is_ahead
             && callee.body.is_none()
             && let (Some(calls), Some(scalar)) = (&mut calls, without_rows(&call.expr))

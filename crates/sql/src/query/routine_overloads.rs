@@ -50,6 +50,7 @@ impl Binder<'_> {
         let others = crate::ddl::events::ROUTINES.iter();
         let others = others.chain([&*crate::functions::REWRITE_BY_QUERY]);
         let others = others.chain(crate::functions::xml_rows::ROUTINES.iter());
+        let others = others.chain(crate::transaction_ids::routines::ALL.iter());
         let built_in = crate::large_objects::routines::named(name)
             .chain(others.filter(|it| it.name == *name))
             .filter(|_| matches!(within, None | Some("pg_catalog")));

@@ -45,6 +45,8 @@ pub(crate) fn is_set_returning(name: &str) -> bool {
                 | "jsonb_path_query"
                 | "jsonb_path_query_tz"
                 | "pg_listening_channels"
+                | "pg_snapshot_xip"
+                | "txid_snapshot_xip"
                 | "pg_get_publication_tables"
                 | "phantom.changes"
                 | "pg_logical_slot_peek_changes"

@@ -177,8 +177,6 @@ fn sql_type_with(data_type: &ast::DataType, find: Find<'_>) -> Result<SqlType> {
                     let message = format!("type \"{}\" does not exist", parts.join("."));
                     Error::new(SqlState::UNDEFINED_OBJECT, message)
                 }),
-                // What `pg_current_xact_id()` gives here.
-                None if text == "xid8" && modifiers.is_empty() => Ok(SqlType::Int8),
                 // As the catalogs have it.
                 None if text == "aclitem" && modifiers.is_empty() => Ok(SqlType::Text),
                 None => SqlType::from_name(&text, &modifiers),

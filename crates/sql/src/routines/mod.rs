@@ -35,6 +35,7 @@ use crate::catalog::polymorphic::Polymorphic;
 use crate::catalog::routines::Routine;
 use crate::context::StatementContext;
 use crate::direct::Scalar;
+use crate::transaction_ids::routines::IdFunction;
 use datafusion::logical_expr::Expr;
 use sqlparser::ast;
 use std::sync::Arc;
@@ -161,7 +162,10 @@ impl Callee {
                 let known = ctx.queue.as_ref().and_then(|queue| queue.constant(*place));
                 known.unwrap_or_else(|| Err(self.misplaced()))
             }
-            Evaluation::Session => ctx.routine_answer(self, arguments),
+            Evaluation::Session => {
+                let at_hand = IdFunction::of(&self.routine).and_then(|it| it.at_hand(ctx));
+                at_hand.map_or_else(|| ctx.routine_answer(self, arguments), Ok)
+            }
             Evaluation::Elements(..) if self.waits() => ctx.routine_answer(self, arguments),
             Evaluation::Elements(each, all) => {
                 let call = |pair: &[Datum]| each.evaluate(ctx, pair);

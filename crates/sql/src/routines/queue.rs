@@ -5,6 +5,8 @@ use crate::access::Actor;
 use crate::catalog::descriptor::ObjectId;
 use crate::catalog::routines::Trigger;
 use crate::context::{ReadView, StatementContext};
+use crate::transaction_ids::routines::IdFunction;
+use futures::FutureExt;
 use futures::channel::{mpsc, oneshot};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -104,6 +106,14 @@ impl StatementContext {
         arguments: Vec<Datum>,
         firing: Option<Firing>,
     ) -> impl Future<Output = Result<Datum>> + use<> {
+        if let Some(function) = IdFunction::of(&callee.routine) {
+            // The future is kept among the calls.
+            let ctx = StatementContext {
+                calls: None,
+                ..self.clone()
+            };
+            return function.call(ctx).boxed().left_future();
+        }
         let (answer, answered) = oneshot::channel();
         if let Some(queue) = &self.queue {
             let request = Request {
@@ -116,7 +126,7 @@ impl StatementContext {
             let _ = queue.requests.unbounded_send(request);
         }
         let callee = Arc::clone(callee);
-        async move { answered.await.unwrap_or_else(|_| Err(callee.misplaced())) }
+        async move { answered.await.unwrap_or_else(|_| Err(callee.misplaced())) }.right_future()
     }
 }
 

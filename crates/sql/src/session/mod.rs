@@ -40,6 +40,7 @@ pub mod limits;
 pub mod listed;
 mod materialized;
 mod modes;
+pub mod own_id;
 mod portals;
 pub mod prepared;
 mod read_time;
@@ -294,10 +295,15 @@ impl Session {
             self.shared.end.cancel();
         }
         match &mut self.active {
-            Some(active) if active.state == BlockState::Block => match active.fail() {
-                0 => self.shared.advisory.end_transaction(),
-                kept => self.shared.advisory.undo_to(kept),
-            },
+            Some(active) if active.state == BlockState::Block => {
+                match active.fail() {
+                    0 => self.shared.advisory.end_transaction(),
+                    kept => self.shared.advisory.undo_to(kept),
+                }
+                if !active.has_savepoints() {
+                    self.shared.own_id.end_transaction(false);
+                }
+            }
             Some(active) if active.state == BlockState::Implicit => self.abort(),
             _ => {}
         }
@@ -317,6 +323,7 @@ impl Session {
         self.shared.channel_requests.undo_to(0);
         self.shared.advisory.end_transaction();
         self.shared.exported.end_transaction();
+        self.shared.own_id.end_transaction(committed);
         if !self.cursors.is_empty() {
             self.cursors.retain(|_, cursor| cursor.outlives(committed));
         }
@@ -336,6 +343,7 @@ impl Drop for Session {
     fn drop(&mut self) {
         self.shared.advisory.end_transaction();
         self.shared.advisory.unlock_all();
+        self.shared.own_id.end_transaction(false);
         self.keep_channels(&[]);
         crate::streams::slots::Slots::end_session(&self.instance, &self.shared, self.pid);
         self.note_end();

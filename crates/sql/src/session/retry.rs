@@ -106,6 +106,7 @@ impl Session {
             active.txn.rollback();
         }
         self.shared.channel_requests.undo_to(0);
+        self.shared.own_id.end_transaction(false);
         self.end_settings(false);
     }
 

@@ -406,7 +406,7 @@ impl Session {
         let coordinator = &self.instance.coordinator;
         let level = super::modes::level(isolation);
         let txn = coordinator.begin_for(&self.shared.advisory, level, read_only);
-        self.shared.begin_transaction();
+        self.shared.begin_transaction(txn.id());
         let started = self.expr_settings.statement_micros;
         self.set_transaction_time(started);
         self.active = Some(Box::new(Active::new(txn, isolation, state, started)));
@@ -459,6 +459,12 @@ impl Session {
     }
 
     pub(super) async fn commit_writes(&mut self) -> Result<()> {
+        if let Some(id) = self.shared.own_id.running()
+            && let Err(error) = Box::pin(self.end_own_id(id)).await
+        {
+            self.abort();
+            return Err(error);
+        }
         let active = self.active_mut()?;
         if let Err(error) = active.note_all_reads() {
             self.abort();

@@ -3,6 +3,7 @@
 use super::activity::Activity;
 use super::listed::{Listed, ListedCursor, ListedStatement};
 use super::modes::ShownModes;
+use super::own_id::OwnId;
 use super::sequences::SequenceValues;
 use super::settings::Settings;
 use crate::catalog::Catalog;
@@ -53,8 +54,7 @@ pub struct SessionShared {
     pub(crate) uses_slots: AtomicBool,
     /// See [`super::Session::forbid_writes`].
     pub(super) only_reads: AtomicBool,
-    /// See [`SessionEffects::has_number`].
-    has_number: AtomicBool,
+    pub(crate) own_id: OwnId,
     /// Warnings of functions, until the session takes them.
     warnings: Mutex<Vec<Error>>,
     has_warnings: AtomicBool,
@@ -94,7 +94,7 @@ impl SessionShared {
             exported: Default::default(),
             uses_slots: AtomicBool::new(false),
             only_reads: AtomicBool::new(false),
-            has_number: AtomicBool::new(false),
+            own_id: OwnId::default(),
             warnings: Mutex::default(),
             trigger_depth: Default::default(),
             used_batches: AtomicBool::new(false),
@@ -103,13 +103,9 @@ impl SessionShared {
         }
     }
 
-    pub(super) fn begin_transaction(&self) {
-        self.note_number(false);
+    pub(super) fn begin_transaction(&self, txn: txn::TxnId) {
+        self.own_id.begin_transaction(txn);
         self.has_drawn.store(false, Ordering::Relaxed);
-    }
-
-    pub(super) fn note_number(&self, is_given: bool) {
-        self.has_number.store(is_given, Ordering::Relaxed);
     }
 
     /// Changes settings.
@@ -298,13 +294,8 @@ impl SessionEffects for Effects {
         Ok((self.shared.instance()?, Arc::clone(&self.shared)))
     }
 
-    fn transaction_number(&self) -> i64 {
-        self.shared.note_number(true);
-        self.shared.advisory.transaction_number()
-    }
-
-    fn has_number(&self) -> bool {
-        self.shared.has_number.load(Ordering::Relaxed)
+    fn own_id(&self) -> Option<&OwnId> {
+        Some(&self.shared.own_id)
     }
 
     fn note_batches(&self) {
@@ -320,7 +311,7 @@ impl SessionEffects for Effects {
 
     fn note_use(&self, table: ObjectId, what: Use, times: u64, audited: Option<String>) {
         if times > 0 && !matches!(what, Use::SequentialScan | Use::IndexScan(_)) {
-            self.shared.note_number(true);
+            self.shared.own_id.note_changed_rows();
         }
         (self.shared.tally.lock()).count_use(table, what, times, audited);
     }

@@ -46,6 +46,9 @@ impl Session {
         self.active_mut()?.txn.set_read_time(ReadTime::Newest);
         self.deferred_checks().await?;
         self.refuse_what_needs_the_session()?;
+        if let Some(id) = self.shared.own_id.running() {
+            self.end_own_id(id).await?;
+        }
         self.refresh_settings();
         let origin = Origin {
             owner: self.expr_settings.authority.role,

@@ -438,10 +438,10 @@ impl Writer<'_> {
                 .map(|value| {
                     prepared
                         .codec
-                        .encode_row(&prepared.codec.decode_whole_row(&value)?, self.xid)
+                        .encode_row(&prepared.codec.decode_whole_row(&value)?, self.xid())
                 })
                 .transpose()?;
-            if now != Some(prepared.codec.encode_row(old, self.xid)?) {
+            if now != Some(prepared.codec.encode_row(old, self.xid())?) {
                 return Err(already_modified(new.is_some()));
             }
         }

@@ -72,8 +72,8 @@ impl Writer<'_> {
             prepared.codec.row_id_key(&row, id)
         };
         let key = Key::from(key);
-        let value = prepared.codec.encode_row(&row, self.xid)?;
-        prepared.codec.set_xmin(&mut row, self.xid);
+        let value = prepared.codec.encode_row(&row, self.xid())?;
+        prepared.codec.set_xmin(&mut row, self.xid());
         self.txn.put(key.clone(), value)?;
         self.note_rows(prepared, Use::Insert, 1);
         for index in ordered_indexes(prepared) {
@@ -222,8 +222,8 @@ impl Writer<'_> {
             prepared.complete(row, self.ctx).ok()?;
             keys.put(codec, row, number, batch.bytes());
             batch.end_key();
-            codec.put_row(row, self.xid, batch.bytes()).ok()?;
-            codec.set_xmin(row, self.xid);
+            codec.put_row(row, self.xid(), batch.bytes()).ok()?;
+            codec.set_xmin(row, self.xid());
             batch.end_value();
         }
         for index in 0..prepared.indexes.len() {

@@ -119,7 +119,7 @@ impl Writer<'_> {
                     Some(keys @ LoadKeys::Column { position, .. })
                         if self.claim_empty(prepared).await? =>
                     {
-                        let (loads, writer) = (&self.ctx.row_ids.loads, self.xid);
+                        let (loads, writer) = (&self.ctx.row_ids.loads, self.xid());
                         loads.note(&prepared.table, Load { writer, position });
                         Some(keys)
                     }

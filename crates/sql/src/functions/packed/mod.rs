@@ -5,6 +5,7 @@ use super::{Registry, Volatility};
 
 mod bits;
 mod geometry;
+mod id_snapshots;
 mod money;
 mod multiranges;
 mod network;
@@ -16,6 +17,7 @@ pub(super) fn register(registry: &mut Registry) {
     let d = &mut Definitions::new(registry, Volatility::Immutable);
     bits::register(d);
     geometry::register(d);
+    id_snapshots::register(d);
     money::register(d);
     multiranges::register(d);
     network::register(d);
