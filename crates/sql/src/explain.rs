@@ -1,5 +1,6 @@
 //! Plans as EXPLAIN shows them, in the words and the layout of PostgreSQL's (its manual, "Using EXPLAIN").
 
+pub mod expressions;
 mod markup;
 
 use crate::context::StatementContext;
@@ -26,7 +27,9 @@ pub struct PlanNode {
     /// The bytes of a row; 0 where its columns are not known. Programs that read estimates expect it beside them.
     pub width: usize,
     pub measured: Option<Measured>,
-    /// Lines below its own.
+    /// Conditions and keys, such as `Index Cond`.
+    pub details: Vec<(&'static str, Value)>,
+    /// Lines below those.
     pub notes: Vec<String>,
     pub inputs: Vec<PlanNode>,
     /// Its inputs are yet to be named: scans of partitions by this path, and whether its index has all that is read.
@@ -78,6 +81,55 @@ impl PlanNode {
         self.label += &format!(" on {table}");
         self.properties.push(("Relation Name", table.into()));
         self
+    }
+
+    /// Terms that all must hold. Nothing is shown for none.
+    pub fn add_condition(&mut self, name: &'static str, terms: Vec<String>) {
+        let text = match &terms[..] {
+            [] => return,
+            [only] => only.clone(),
+            _ => format!("({})", terms.join(" AND ")),
+        };
+        self.details.push((name, text.into()));
+    }
+
+    pub fn add_keys(&mut self, name: &'static str, keys: Vec<String>) {
+        if !keys.is_empty() {
+            self.details.push((name, keys.into()));
+        }
+    }
+
+    /// Makes a filter a part of the scan, join or aggregate below it, as it is in PostgreSQL.
+    pub fn folded(mut self) -> PlanNode {
+        let Some(input) = self.inputs.first().filter(|_| self.kind == "Filter") else {
+            return self;
+        };
+        if let Some((all, kept)) = input.measured.zip(self.measured) {
+            let rows = all.rows.saturating_sub(kept.rows);
+            let removed = Some(Measured { rows, ..kept }.loop_rows()).filter(|it| *it > 0);
+            let removed = removed.map(|rows| ("Rows Removed by Filter", rows.into()));
+            self.details.extend(removed);
+        }
+        let takes_filter = ["Scan", "Lookup", "Loop", "Aggregate"]
+            .iter()
+            .any(|it| input.kind.contains(it));
+        if !takes_filter || input.details.iter().any(|(name, _)| *name == "Filter") {
+            return self;
+        }
+        let mut input = self.inputs.remove(0);
+        (input.estimated, input.measured) = (self.estimated, self.measured);
+        input.details.append(&mut self.details);
+        input.inputs.append(&mut self.inputs);
+        input
+    }
+
+    /// Takes out all conditions and keys, which have the statement's constants in them.
+    pub fn hide_details(&mut self) {
+        let mut left = vec![self];
+        while let Some(node) = left.pop() {
+            node.details.clear();
+            left.extend(&mut node.inputs);
+        }
     }
 
     /// The plan of a whole query with the names of its columns, and for each whether an outer join may make it NULL.
@@ -152,11 +204,11 @@ impl PlanNode {
             Some(it) => format!(" (actual rows={} loops={})", it.loop_rows(), it.loops),
         };
         lines.push(line);
-        lines.extend(
-            self.notes
-                .iter()
-                .map(|note| format!("{}{note}", " ".repeat(6 * depth + 2))),
-        );
+        let indent = " ".repeat(6 * depth + 2);
+        for (name, value) in &self.details {
+            lines.push(format!("{indent}{name}: {}", plain(value)));
+        }
+        lines.extend(self.notes.iter().map(|note| format!("{indent}{note}")));
         for input in &self.inputs {
             input.write(depth + 1, options, lines);
         }
@@ -191,6 +243,7 @@ impl PlanNode {
         if !self.output.is_empty() {
             fields.push(("Output", self.output.clone().into()));
         }
+        fields.extend(self.details.iter().cloned());
         if !self.notes.is_empty() {
             fields.push(("Lines", self.notes.clone().into()));
         }
@@ -265,6 +318,14 @@ impl Explanation {
         self.nanos
             .filter(|_| options.summary)
             .map(|nanos| nanos as f64 / 1e6)
+    }
+}
+
+fn plain(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.clone(),
+        Value::Array(items) => Vec::from_iter(items.iter().map(plain)).join(", "),
+        other => other.to_string(),
     }
 }
 

@@ -32,6 +32,12 @@ pub struct PhysicalScalar {
     waits: bool,
 }
 
+impl std::fmt::Display for PhysicalScalar {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(out, "{}", self.expr.human_display())
+    }
+}
+
 impl PhysicalScalar {
     /// `None` if the expression needs more than one row.
     pub fn new(expr: &Expr, schema: &DFSchema, places: Option<&[usize]>) -> Option<PhysicalScalar> {

@@ -167,7 +167,7 @@ impl DmlPlan {
                 Source::Query { .. } => "Query",
             }),
             Work::Change(change) => match &change.find {
-                Find::Direct { path, .. } => path.explain(false),
+                Find::Direct { path, .. } => path.explain_with_conditions(),
                 _ => PlanNode::new("Query"),
             },
         };

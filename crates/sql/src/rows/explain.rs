@@ -1,10 +1,12 @@
 //! What EXPLAIN is told of the row executor's plan and choice.
 
+mod details;
+
 use super::choice::{Request, Verdict};
 use super::plan::{Node, Operator, Source, Step};
 use super::planner::Plan;
 use super::run::Answer;
-use super::value::Value;
+use crate::explain::expressions::Names;
 use crate::explain::{Estimated, PlanNode};
 use crate::pg_catalog::VirtualTable;
 use std::sync::Arc;
@@ -100,6 +102,7 @@ pub(super) fn tree(
         catalogs,
         answer,
         shown: Vec::new(),
+        names: (1..=plan.parameters).map(|it| format!("${it}")).collect(),
     }
     .node(&plan.output.node)
 }
@@ -114,28 +117,32 @@ struct Tree<'a> {
     answer: Option<&'a Answer>,
     /// WITH queries are shown once.
     shown: Vec<usize>,
+    /// Of the slots.
+    names: Names,
 }
 
 impl Tree<'_> {
     fn node(&mut self, node: &Node) -> PlanNode {
         self.shown.push(node.id);
-        let (inputs, values): (Vec<&Node>, Vec<&Value>) = match &node.operator {
-            Operator::Step(Step::Compute(values), input)
-                if values.iter().all(|(_, it)| it.queries().next().is_none()) =>
+        let inputs: Vec<&Node> = match &node.operator {
+            Operator::Step(step @ (Step::Compute(_) | Step::Bound { .. }), input)
+                if step.values().iter().all(|it| it.queries().next().is_none()) =>
             {
-                return self.node(input);
+                let mut shown = self.node(input);
+                self.describe(node, &mut shown);
+                return shown;
             }
-            Operator::Step(Step::Bound { .. }, input) => return self.node(input),
-            Operator::Nearest(nearest) => (Vec::new(), vec![&*nearest.query]),
-            Operator::Step(step, input) => (vec![input], step.values()),
-            Operator::Scan(scan) => (Vec::new(), scan.bounds.iter().map(|it| &**it).collect()),
-            Operator::Loop { outer, inner, .. } => (vec![outer, inner], Vec::new()),
-            Operator::Union(parts, _) => (parts.iter().map(|(part, _)| part).collect(), Vec::new()),
-            Operator::Source(Source::Common(output, ..)) => (vec![&output.node], Vec::new()),
+            Operator::Step(_, input) => vec![input],
+            Operator::Loop { outer, inner, .. } => vec![outer, inner],
+            Operator::Union(parts, _) => parts.iter().map(|(part, _)| part).collect(),
+            Operator::Source(Source::Common(output, ..)) => vec![&output.node],
             Operator::Source(Source::Recursion { start, step, .. }) => {
-                (vec![&start.node, &step.node], Vec::new())
+                vec![&start.node, &step.node]
             }
-            Operator::Source(_) | Operator::Catalog { .. } => Default::default(),
+            Operator::Scan(_)
+            | Operator::Nearest(_)
+            | Operator::Source(_)
+            | Operator::Catalog { .. } => Vec::new(),
         };
         let estimate = node.estimate;
         let mut shown = PlanNode {
@@ -145,31 +152,16 @@ impl Tree<'_> {
                 rows: estimate.rows,
             }),
             measured: self.answer.map(|answer| answer.measured[node.id]),
+            inputs: inputs.into_iter().filter_map(|it| self.input(it)).collect(),
             ..self.named(node)
         };
-        let subqueries = values
-            .iter()
-            .flat_map(|it| it.queries())
-            .map(|(_, output)| {
-                let role = if output.reads.is_empty() {
-                    "InitPlan"
-                } else {
-                    "SubPlan"
-                };
-                (&output.node, Some(role))
-            });
-        for (input, role) in inputs.into_iter().map(|it| (it, None)).chain(subqueries) {
-            if self.shown.contains(&input.id) {
-                continue;
-            }
-            let mut input = super::with_stack(|| self.node(input));
-            if let Some(role) = role {
-                input.label = format!("{role}: {}", input.label);
-                input.properties.push(("Parent Relationship", role.into()));
-            }
-            shown.inputs.push(input);
-        }
-        shown
+        self.describe(node, &mut shown);
+        shown.folded()
+    }
+
+    /// `None`: it has been shown.
+    fn input(&mut self, node: &Node) -> Option<PlanNode> {
+        (!self.shown.contains(&node.id)).then(|| super::with_stack(|| self.node(node)))
     }
 
     fn named(&self, node: &Node) -> PlanNode {

@@ -165,6 +165,8 @@ pub struct Order {
 
 pub struct Aggregate {
     pub slot: Slot,
+    /// For EXPLAIN.
+    pub name: String,
     pub function: RowAggregate,
     pub filter: Option<Value>,
     /// What is computed for the rows that pass the filter.

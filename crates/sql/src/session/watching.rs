@@ -378,11 +378,14 @@ impl Ended<'_> {
     #[cold]
     fn keep_as_slow(&self, micros: u64, batch_plan: Option<(usize, String)>) {
         let text = beginning(self.text, MAX_TEXT_BYTES);
-        // DataFusion's plans have the constants in them.
-        let hides = syntax::text::may_hold_secret(text);
+        // Plans have the constants in them.
+        let hides = syntax::text::may_hold_secret(self.text);
         let batch_plan =
             batch_plan.map(|(query, plan)| (query, if hides { String::new() } else { plan }));
-        let plan = plan_of(&self.prepared.plan, batch_plan).map(|plan| {
+        let plan = plan_of(&self.prepared.plan, batch_plan).map(|mut plan| {
+            if hides {
+                plan.hide_details();
+            }
             let explanation = Explanation {
                 plan,
                 facts: Vec::new(),

@@ -96,6 +96,7 @@ impl Planner<'_> {
             return Err(AGGREGATE);
         }
         Ok(Aggregate {
+            name: call.func.name().into(),
             function: RowAggregate::of(&call.func, returns.clone()).ok_or(AGGREGATE)?,
             filter: call
                 .params
