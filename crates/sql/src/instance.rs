@@ -26,7 +26,7 @@ use crate::plan_cache::PlanCache;
 use crate::query::Runtime;
 use crate::sagas::Sagas;
 use crate::session::activity::{Activity, Encryption};
-use crate::session::settings::Settings;
+use crate::session::settings::{Settings, SystemValues};
 use crate::session::shared::SessionShared;
 use crate::session::{Identity, Session};
 use crate::transaction_ids::TransactionIds;
@@ -342,9 +342,7 @@ impl Instance {
             ));
         }
         let mut settings = Settings::new(self.max_connections, &self.doors);
-        for (name, value) in &self.settings {
-            settings.assign(name, value, false)?;
-        }
+        settings.offer(self.system_values(&catalog));
         let mut options = params.options;
         if !params.application_name.is_empty() {
             options.insert(0, ("application_name".into(), params.application_name));
@@ -382,6 +380,23 @@ impl Instance {
         session.admission.has_client = true;
         session.note_login();
         Ok(session)
+    }
+
+    /// Those of the node's options, and over them those of ALTER SYSTEM.
+    pub(crate) fn system_values(&self, catalog: &crate::catalog::Catalog) -> SystemValues {
+        let own = self.settings.iter().map(|(name, value)| (name, value));
+        Settings::system_values(own.chain(catalog.system_settings()))
+    }
+
+    /// This node's part of `pg_reload_conf()`.
+    pub(crate) async fn reload(&self) -> Result<(), String> {
+        let rules = self.login_files.get().map_or(Ok(()), |it| it.reload());
+        self.see_definitions().await.map_err(|it| it.to_string())?;
+        let values = self.system_values(&self.catalog.current());
+        for (_, session) in self.sessions() {
+            session.with_settings(|it| it.offer(Arc::clone(&values)));
+        }
+        rules
     }
 
     /// Counts a new session, if the limits on connections have room. Superusers have none but the host's.

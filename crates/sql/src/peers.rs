@@ -61,7 +61,7 @@ enum Question {
     /// Advisory locks have a new lease.
     Reclaim,
     Monitor(Ask),
-    /// The rules for logins are to be read again.
+    /// [`Instance::reload`].
     Reload,
     /// A client's cancel request.
     Cancel {
@@ -137,11 +137,11 @@ impl Instance {
         self.ask_all(Question::Monitor(ask), PATIENCE).await.report
     }
 
-    /// Has all nodes read their rules for logins again. Returns those that may not have, and why.
+    /// Has all nodes reload their configuration. Returns those that may not have, and why.
     pub(crate) async fn reload_everywhere(&self) -> Vec<(u64, String)> {
         let peers = self.peers.get();
         let own = peers.map_or(0, |it| it.own_node().0);
-        let own = self.reload_login_files().err().map(|why| (own, why));
+        let own = self.reload().await.err().map(|why| (own, why));
         let others = peers.map_or_else(Vec::new, |it| it.other_nodes());
         let asked = others.into_iter().map(|node| async move {
             let why = match self.call_peer(node, Question::Reload.request()).await {
@@ -199,7 +199,7 @@ impl Instance {
             }
             Question::Reload => {
                 return Survey {
-                    failure: self.reload_login_files().err(),
+                    failure: self.reload().await.err(),
                     ..Survey::default()
                 };
             }

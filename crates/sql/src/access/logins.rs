@@ -46,10 +46,6 @@ impl Instance {
         let rights = Authority::SYSTEM.rights(&catalog);
         both.is_some_and(|(user, role)| rights.of(user.oid).is_member(role.oid))
     }
-
-    pub(crate) fn reload_login_files(&self) -> Result<(), String> {
-        self.login_files.get().map_or(Ok(()), |it| it.reload())
-    }
 }
 
 /// `pg_reload_conf()`: at all nodes. False, with a warning for each, if some keep their old rules.
@@ -64,7 +60,7 @@ pub(crate) fn reload(ctx: &StatementContext, _: &[Datum]) -> Result<Datum> {
         MaybeReady::pending(async move {
             let failures = instance.reload_everywhere().await;
             for (node, why) in &failures {
-                let message = format!("node {node} has not read its rules for logins again: {why}");
+                let message = format!("node {node} has not reloaded its configuration: {why}");
                 effects.warn(Error::new(SqlState::WARNING, message));
             }
             Ok(Datum::Bool(failures.is_empty()))

@@ -12,8 +12,9 @@ use std::borrow::Cow;
 use types::Result;
 
 /// Catalogs that hold passwords or values of rows.
-const CLOSED_CATALOGS: [&str; 8] = [
+const CLOSED_CATALOGS: [&str; 9] = [
     "pg_authid",
+    "pg_file_settings",
     "pg_hba_file_rules",
     "pg_ident_file_mappings",
     "pg_shadow",

@@ -112,6 +112,12 @@ impl Catalog {
         })
     }
 
+    /// The names and values of ALTER SYSTEM.
+    pub fn system_settings(&self) -> impl Iterator<Item = (&String, &String)> {
+        let keeper = self.role(BOOTSTRAP_ROLE_OID);
+        keeper.into_iter().flat_map(|it| &it.system_settings)
+    }
+
     /// Those for exactly this role and this database.
     pub fn stored_settings(
         &self,

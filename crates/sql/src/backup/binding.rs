@@ -569,6 +569,9 @@ fn merged(found: &Role, restored: &Role) -> Role {
     add(&mut role.settings, &restored.settings, |it| {
         (it.role, it.database, it.name.clone())
     });
+    for (name, value) in restored.system_settings.clone() {
+        role.system_settings.entry(name).or_insert(value);
+    }
     role
 }
 

@@ -81,6 +81,9 @@ pub struct Role {
     pub default_acls: Vec<DefaultAcl>,
     #[serde(default)]
     pub settings: Vec<StoredSetting>,
+    /// Of ALTER SYSTEM, by lower-case names. Only the bootstrap role has any.
+    #[serde(default)]
+    pub system_settings: std::collections::BTreeMap<String, String>,
     #[serde(default)]
     pub comment: Option<String>,
 }

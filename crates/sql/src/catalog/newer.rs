@@ -29,6 +29,7 @@ impl Descriptor {
             Descriptor::Table(table) if table.deferrable_key().is_some() => {
                 Some("a DEFERRABLE primary key")
             }
+            Descriptor::Role(role) if !role.system_settings.is_empty() => Some("ALTER SYSTEM"),
             Descriptor::View(view) if !view.rules.is_empty() => Some("a rule"),
             Descriptor::Database(database) if !database.lesser.is_empty() => {
                 Some("an operator, cast, event trigger, statistics object or text search object")

@@ -89,6 +89,7 @@ pub mod scram;
 mod sequence;
 mod set_schema;
 mod sharding;
+mod system_settings;
 mod table_change;
 pub(crate) mod temporary;
 #[cfg(test)]

@@ -288,6 +288,7 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
         extensions::versions,
     ),
     ("pg_catalog", "pg_settings", server::pg_settings),
+    ("pg_catalog", "pg_file_settings", server::pg_file_settings),
     (
         "pg_catalog",
         "pg_hba_file_rules",

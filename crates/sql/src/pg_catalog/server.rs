@@ -89,6 +89,22 @@ pub fn pg_shdescription(ctx: &StatementContext) -> Result<Vec<Row>> {
     Ok(out.rows)
 }
 
+/// Those of ALTER SYSTEM, under the name of the file in which programs look for them.
+pub fn pg_file_settings(ctx: &StatementContext) -> Result<Vec<Row>> {
+    let mut out = RowBuilder::new("pg_catalog", "pg_file_settings")?;
+    for (number, (name, value)) in (1..).zip(ctx.catalog.system_settings()) {
+        out.push(&[
+            ("sourcefile", text("postgresql.auto.conf")),
+            ("sourceline", Datum::Int4(number)),
+            ("seqno", Datum::Int4(number)),
+            ("name", text(name)),
+            ("setting", text(value)),
+            ("applied", bool(true)),
+        ])?;
+    }
+    Ok(out.rows)
+}
+
 pub fn pg_settings(ctx: &StatementContext) -> Result<Vec<Row>> {
     use settings_table::Kind;
     let mut out = RowBuilder::new("pg_catalog", "pg_settings")?;

@@ -163,9 +163,14 @@ impl Session {
     }
 
     #[cold]
-    fn take_over_settings(&mut self, version: u64) {
+    fn take_over_settings(&mut self, mut version: u64) {
         let catalog = self.catalog();
-        let settings = self.shared.settings.lock();
+        let is_idle = self.active.is_none() && !self.in_routine();
+        let mut settings = self.shared.settings.lock();
+        if is_idle && settings.follow_system() {
+            // The client may have to be told.
+            version = self.shared.settings_version.fetch_add(1, Ordering::AcqRel) + 1;
+        }
         let copy = Arc::make_mut(&mut self.expr_settings);
         copy.authority = settings.authority();
         copy.user = catalog.role_text(copy.authority.role).into();

@@ -65,6 +65,7 @@ impl StepSession {
         ];
         let options = options.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let mut settings = Settings::new(0, &Default::default());
+        settings.offer(instance.system_values(&catalog));
         settings.log_in(&catalog, role, database.oid, &options)?;
         let identity = Identity {
             pid: instance.new_pid(),

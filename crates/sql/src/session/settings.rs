@@ -2,8 +2,10 @@
 //! them. A name with a dot is a custom setting; any other unknown name is 42704.
 
 mod identity;
+mod system;
 
 pub use identity::may_set;
+pub use system::SystemValues;
 
 use super::settings_table::{Definition, Kind, definition, definitions, display_name};
 use super::settings_units::{
@@ -38,6 +40,7 @@ pub struct Settings {
     custom: Arc<BTreeSet<String>>,
     /// What RESET returns to: values of the start-up packet.
     startup: BTreeMap<String, String>,
+    system: system::System,
     /// Values before each SET of the current transaction, which ROLLBACK restores.
     undo: Vec<(String, Option<String>)>,
     /// The values of those without LOCAL, which COMMIT keeps.
@@ -137,6 +140,9 @@ impl Settings {
             None if lower.contains('.') => value.to_string(),
             None => return Err(unknown(name)),
         };
+        if !local && !self.system.set.contains(&lower) {
+            self.system.set.insert(lower.clone());
+        }
         self.replace(lower, Some(value), local);
         Ok(())
     }
@@ -147,11 +153,15 @@ impl Settings {
             return Err(unknown(name));
         }
         let value = self.startup.get(&lower).cloned();
+        if !local {
+            self.system.set.remove(&lower);
+        }
         self.replace(lower, value, local);
         Ok(())
     }
 
     pub fn reset_all(&mut self) {
+        self.system.set.clear();
         let names: Vec<String> = self.values.keys().cloned().collect();
         for name in names
             .into_iter()
@@ -163,10 +173,10 @@ impl Settings {
     }
 
     /// The end of a transaction: SET LOCAL ends, and after a rollback SET is undone too.
-    /// Returns whether anything changed.
+    /// Returns whether anything changed, or waits for [`Settings::follow_system`].
     pub fn end_transaction(&mut self, committed: bool) -> bool {
         if self.undo.is_empty() {
-            return false;
+            return self.system.next.is_some();
         }
         let lasting = std::mem::take(&mut self.lasting)
             .into_iter()

@@ -109,7 +109,7 @@ impl SessionShared {
     }
 
     /// Changes settings.
-    pub(super) fn with_settings<T>(&self, change: impl FnOnce(&mut Settings) -> T) -> T {
+    pub(crate) fn with_settings<T>(&self, change: impl FnOnce(&mut Settings) -> T) -> T {
         let result = change(&mut self.settings.lock());
         self.settings_version.fetch_add(1, Ordering::Release);
         result

@@ -27,6 +27,8 @@ pub enum AccessStatement {
         change: SettingChange,
         tag: &'static str,
     },
+    /// ALTER SYSTEM.
+    System(SettingChange),
     ReassignOwned {
         roles: Vec<Ident>,
         to: Ident,

@@ -31,6 +31,7 @@ impl Parser<'_> {
             K::Sequence => Self::alter_sequence,
             K::Schema => Self::alter_schema,
             K::Role | K::User | K::Group => Self::alter_role,
+            K::System => Self::alter_system,
             K::Policy => Self::alter_policy,
             K::Publication => Self::alter_publication,
             K::Database => Self::alter_database,

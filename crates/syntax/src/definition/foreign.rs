@@ -27,7 +27,6 @@ const KINDS: &[(&str, Verbs)] = &[
     ("procedural language", DROP | COMMENT),
     ("server", CREATE | ALTER | DROP | COMMENT),
     ("subscription", COMMENT),
-    ("system", ALTER),
     ("tablespace", CREATE | ALTER | DROP | COMMENT),
     ("text search parser", CREATE | ALTER | DROP | COMMENT),
     ("text search template", CREATE | ALTER | DROP | COMMENT),

@@ -66,18 +66,18 @@ impl Parser<'_> {
         self.stored_setting(role, database, "ALTER ROLE")
     }
 
+    /// After ALTER SYSTEM.
+    pub(super) fn alter_system(&mut self) -> Result<Statement> {
+        Ok(AccessStatement::System(self.setting_change()?).into())
+    }
+
     /// SET or RESET, as in a session.
-    fn stored_setting(
-        &mut self,
-        role: Option<Ident>,
-        database: Option<Ident>,
-        tag: &'static str,
-    ) -> Result<Statement> {
+    fn setting_change(&mut self) -> Result<SettingChange> {
         let first = self.peek();
         if !self.at_any(&[K::Set, K::Reset]) {
             return Err(self.unexpected());
         }
-        let change = match self.statement()? {
+        Ok(match self.statement()? {
             Statement::Set {
                 name,
                 value: SetValue::Text(value),
@@ -89,7 +89,16 @@ impl Parser<'_> {
             | Statement::Reset(name) => SettingChange::Reset(name),
             Statement::ResetAll => SettingChange::ResetAll,
             _ => return Err(self.error_at(first, "syntax error")),
-        };
+        })
+    }
+
+    fn stored_setting(
+        &mut self,
+        role: Option<Ident>,
+        database: Option<Ident>,
+        tag: &'static str,
+    ) -> Result<Statement> {
+        let change = self.setting_change()?;
         Ok(AccessStatement::Setting {
             role,
             database,

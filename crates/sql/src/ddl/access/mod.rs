@@ -53,6 +53,10 @@ pub(super) async fn execute(
             super::role::store_setting(d, role.as_ref(), database.as_ref(), change).await?;
             tag
         }
+        AccessStatement::System(change) => {
+            super::system_settings::alter(d, change).await?;
+            "ALTER SYSTEM"
+        }
         AccessStatement::ReassignOwned { roles, to } => {
             owned::reassign(d, roles, to).await?;
             "REASSIGN OWNED"

@@ -205,6 +205,7 @@ fn of_access(statement: &AccessStatement) -> Option<Subject> {
         })),
         AccessStatement::Members { .. }
         | AccessStatement::Setting { .. }
+        | AccessStatement::System(_)
         | AccessStatement::ReassignOwned { .. } => None,
     }
 }

@@ -43,7 +43,7 @@ const OF_SUPERUSERS: &[&str] = &[
 const OF_THE_START: [&str; 2] = ["log_connections", "log_disconnections"];
 
 impl Settings {
-    /// Begins with what is stored for the role and the database, and then with the client's own options.
+    /// Begins with what was offered and what is stored for the role and the database, and then with the client's own options.
     pub fn log_in(
         &mut self,
         catalog: &Catalog,
@@ -51,6 +51,7 @@ impl Settings {
         database: ObjectId,
         options: &[(String, String)],
     ) -> Result<()> {
+        self.follow_system();
         self.login = (role.oid, database);
         self.become_user(role, false);
         let (role, database) = (Some(role.oid), Some(database));
@@ -72,6 +73,7 @@ impl Settings {
         }
         self.end_transaction(true);
         self.changed.clear();
+        self.system.set_at_login = std::mem::take(&mut self.system.set);
         self.startup = (*self.values).clone();
         Ok(())
     }
