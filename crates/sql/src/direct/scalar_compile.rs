@@ -6,6 +6,7 @@ use crate::arrow_bridge;
 use crate::functions::comparison::Comparison;
 use crate::query::casts::CastUdf;
 use crate::query::functions::FunctionUdf;
+use crate::query::in_order::is_repeatable;
 use datafusion::logical_expr::expr::{Case, InList, Like};
 use datafusion::logical_expr::{BinaryExpr, Expr, ExprSchemable, Operator};
 use std::sync::Arc;
@@ -215,6 +216,15 @@ impl Compiler<'_> {
     }
 
     fn case(&mut self, case: &Case, depth: usize) -> Option<Scalar> {
+        if is_coalesce(case) {
+            let values = case
+                .when_then_expr
+                .iter()
+                .map(|(_, then)| then)
+                .chain(&case.else_expr);
+            let values = values.map(|value| self.compile(value, depth));
+            return values.collect::<Option<_>>().map(Scalar::Coalesce);
+        }
         let operand = match &case.expr {
             Some(operand) => Some(self.boxed(operand, depth)?),
             None => None,
@@ -244,6 +254,14 @@ impl Compiler<'_> {
         PhysicalScalar::new(expr, self.input.schema, places)
             .map(|node| Scalar::Physical(Arc::new(node)))
     }
+}
+
+/// The binder writes COALESCE as a CASE, which would compute each value twice.
+fn is_coalesce(case: &Case) -> bool {
+    case.expr.is_none()
+        && case.when_then_expr.iter().all(|(when, then)| {
+            matches!(&**when, Expr::IsNotNull(tested) if tested == then) && is_repeatable(then)
+        })
 }
 
 /// A place where a conjunction or disjunction continues.

@@ -152,6 +152,15 @@ pub(super) fn is_volatile(plan: &LogicalPlan) -> bool {
     })
 }
 
+/// Whether one evaluation may serve for all copies of the expression in a row.
+pub(crate) fn is_repeatable(expr: &Expr) -> bool {
+    let varies = |part: &Expr| {
+        let query = super::nested::subquery_in(part);
+        Ok(part.is_volatile_node() || query.is_some_and(|it| is_volatile(&it.subquery)))
+    };
+    !expr.exists(varies).unwrap_or(true)
+}
+
 pub(super) fn is_volatile_routine(function: &ScalarFunction) -> bool {
     function.callee.is_some() && function.waits() && function.volatility == Volatility::Volatile
 }

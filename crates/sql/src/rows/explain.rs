@@ -3,7 +3,7 @@
 mod details;
 
 use super::choice::{Request, Verdict};
-use super::plan::{Node, Operator, Source, Step};
+use super::plan::{Node, Operator, Scan, Source, Step};
 use super::planner::Plan;
 use super::run::Answer;
 use crate::explain::expressions::Names;
@@ -107,9 +107,23 @@ pub(super) fn tree(
     .node(&plan.output.node)
 }
 
-/// Whether the statement has given a table this name.
-fn is_alias(name: &str, path: &crate::direct::AccessPath) -> bool {
-    name != path.named_table().name && !name.starts_with(syntax::MARK)
+/// What a plan calls a table. The binder's second `t`, `t#2`, is `t_1` in PostgreSQL.
+fn name_of(scan: &Scan) -> String {
+    let numbered = scan.alias.rsplit_once('#');
+    match numbered.map(|(name, number)| (name, number.parse::<usize>())) {
+        _ if scan.alias.starts_with(syntax::MARK) => scan.path.named_table().name.clone(),
+        Some((name, Ok(number @ 2..))) => format!("{name}_{}", number - 1),
+        _ => scan.alias.to_string(),
+    }
+}
+
+fn with_alias(mut shown: PlanNode, scan: &Scan) -> PlanNode {
+    let name = name_of(scan);
+    if name != scan.path.named_table().name {
+        shown.label += &format!(" {name}");
+    }
+    shown.properties.push(("Alias", name));
+    shown
 }
 
 struct Tree<'a> {
@@ -167,25 +181,17 @@ impl Tree<'_> {
     fn named(&self, node: &Node) -> PlanNode {
         PlanNode::new(match &node.operator {
             Operator::Scan(scan) => {
-                let mut shown = match scan.row_keys {
+                let shown = match scan.row_keys {
                     Some(_) => PlanNode::new("Tid Scan").on(&scan.path.named_table().name),
                     None => scan.path.explain(scan.is_covered),
                 };
-                if is_alias(&scan.alias, &scan.path) {
-                    shown.label += &format!(" {}", scan.alias);
-                }
-                shown.properties.push(("Alias", scan.alias.to_string()));
-                return shown;
+                return with_alias(shown, scan);
             }
             Operator::Nearest(nearest) => {
                 let mut path = nearest.scan.path.clone();
                 path.access = crate::table_codec::Access::Secondary(nearest.index);
-                let (mut shown, alias) = (path.explain(false), &*nearest.scan.alias);
-                if is_alias(alias, &path) {
-                    shown.label += &format!(" {alias}");
-                }
+                let mut shown = with_alias(path.explain(false), &nearest.scan);
                 shown.label += " (nearest, approximate)";
-                shown.properties.push(("Alias", alias.to_string()));
                 return shown;
             }
             Operator::Catalog { table, probe, .. } => {

@@ -1,12 +1,13 @@
 //! Expressions, and the subqueries in them.
 
+use super::guards::guarded;
 use super::volatile::is_draw;
 use super::{Bound, Computed};
 use crate::arrow_bridge::sql_type_of;
-use crate::direct::scalar::Truth;
 use crate::direct::{Scalar, comparison_of};
 use crate::functions::comparison::Comparison;
 use crate::functions::{ScalarFunction, Volatility};
+use crate::query::in_order::is_repeatable;
 use crate::query::routine_bodies::BodyCall;
 use crate::query::{FunctionUdf, grouping, series};
 use crate::rows::optimize::Demand;
@@ -24,6 +25,14 @@ const FOR_ARROW: [&str; 2] = ["float_order", "maybe_null"];
 const SUBQUERY_LOOPS: f64 = 20.0;
 
 const UNKNOWN: &str = "an expression of another kind";
+
+/// What has been met within one expression.
+#[derive(Default)]
+struct Parts {
+    subqueries: Vec<Subquery>,
+    /// The parts that have brought them, and what stands for each.
+    compiled: Vec<(Expr, Scalar)>,
+}
 
 impl Planner<'_> {
     pub(super) fn slots_of(
@@ -67,11 +76,8 @@ impl Planner<'_> {
     }
 
     pub(super) fn value(&mut self, expr: &Expr, scope: &Scope) -> Planned<Value> {
-        let mut subqueries = Vec::new();
-        let scalar = self.compile(expr, scope, &mut subqueries)?;
-        if !subqueries.is_empty() {
-            guard(&scalar, &mut Vec::new(), &mut subqueries);
-        }
+        let mut parts = Parts::default();
+        let scalar = self.compile(expr, scope, &mut parts)?;
         let is_hashable = match expr {
             Expr::BinaryExpr(it) if matches!(it.op, Operator::Eq | Operator::IsNotDistinctFrom) => {
                 hash_alike(&type_of(&it.left, scope)?, &type_of(&it.right, scope)?)
@@ -80,19 +86,14 @@ impl Planner<'_> {
         };
         Ok(Value {
             is_hashable,
-            ..Value::new(scalar, subqueries)
+            ..guarded(scalar, &parts.subqueries)
         })
     }
 
-    fn compile(
-        &mut self,
-        expr: &Expr,
-        scope: &Scope,
-        subqueries: &mut Vec<Subquery>,
-    ) -> Planned<Scalar> {
+    fn compile(&mut self, expr: &Expr, scope: &Scope, parts: &mut Parts) -> Planned<Scalar> {
         let mut refusal = UNKNOWN;
         let scalar = Scalar::compile_with(expr, &scope.0, &mut |part| {
-            self.own_part(part, scope, subqueries)
+            self.shared_part(part, scope, parts)
                 .map_err(|why| refusal = why)
                 .transpose()
                 .map(Result::ok)
@@ -120,12 +121,31 @@ impl Planner<'_> {
         Ok(scalar)
     }
 
+    /// The binder copies the operands of NULLIF, BETWEEN, CASE and the like. A subquery and its copies have one plan and one slot.
+    fn shared_part(
+        &mut self,
+        expr: &Expr,
+        scope: &Scope,
+        parts: &mut Parts,
+    ) -> Planned<Option<Scalar>> {
+        let met = parts.compiled.iter().find(|(earlier, _)| earlier == expr);
+        if let Some((_, scalar)) = met.filter(|_| is_repeatable(expr)) {
+            return Ok(Some(scalar.clone()));
+        }
+        let before = parts.subqueries.len();
+        let own = self.own_part(expr, scope, parts)?;
+        if let Some(scalar) = own.as_ref().filter(|_| parts.subqueries.len() > before) {
+            parts.compiled.push((expr.clone(), scalar.clone()));
+        }
+        Ok(own)
+    }
+
     /// The parts that mean something else here than in an expression over one row.
     fn own_part(
         &mut self,
         expr: &Expr,
         scope: &Scope,
-        subqueries: &mut Vec<Subquery>,
+        parts: &mut Parts,
     ) -> Planned<Option<Scalar>> {
         if let Some(call) =
             BodyCall::of(expr).filter(|it| self.runs_bodies && !it.routine.returns_set)
@@ -133,7 +153,7 @@ impl Planner<'_> {
             let (rows, columns) = self.body(&call, scope)?;
             let subquery = self.subquery((rows, vec![columns[0]]), Test::Single)?;
             let value = Scalar::Column(subquery.slot);
-            subqueries.push(subquery);
+            parts.subqueries.push(subquery);
             return Ok(Some(value));
         }
         let (query, test, negated) = match expr {
@@ -155,27 +175,24 @@ impl Planner<'_> {
             Expr::ScalarFunction(call) => {
                 let is_identity = match FunctionUdf::of(&call.func).map(|it| &it.function) {
                     Some(function) if is_draw(function) => {
-                        let arguments = call
-                            .args
-                            .iter()
-                            .map(|it| self.compile(it, scope, subqueries));
+                        let arguments = call.args.iter().map(|it| self.compile(it, scope, parts));
                         let arguments = arguments.collect::<Planned<_>>()?;
                         let draw = self.draw(function, arguments, type_of(expr, scope)?);
                         let value = Scalar::Column(draw.slot);
-                        subqueries.push(draw);
+                        parts.subqueries.push(draw);
                         return Ok(Some(value));
                     }
                     Some(function) => function.callee.is_none() && function.name == grouping::ITEM,
                     None => FOR_ARROW.contains(&call.name()),
                 };
                 return is_identity
-                    .then(|| self.compile(&call.args[0], scope, subqueries))
+                    .then(|| self.compile(&call.args[0], scope, parts))
                     .transpose();
             }
             Expr::ScalarSubquery(query) => (query, Test::Single, false),
             Expr::Exists(it) => (&it.subquery, Test::Exists, it.negated),
             Expr::InSubquery(it) => {
-                let operand = self.compile(&it.expr, scope, subqueries)?;
+                let operand = self.compile(&it.expr, scope, parts)?;
                 (
                     &it.subquery,
                     Test::Quantified {
@@ -188,7 +205,7 @@ impl Planner<'_> {
             }
             Expr::SetComparison(it) => {
                 let (operand, all) = (
-                    self.compile(&it.expr, scope, subqueries)?,
+                    self.compile(&it.expr, scope, parts)?,
                     matches!(it.quantifier, SetQuantifier::All),
                 );
                 (
@@ -206,7 +223,7 @@ impl Planner<'_> {
         let bound = self.inside(&query.subquery, scope)?;
         let subquery = self.subquery(bound, test)?;
         let result = negate(Scalar::Column(subquery.slot), negated);
-        subqueries.push(subquery);
+        parts.subqueries.push(subquery);
         Ok(Some(result))
     }
 
@@ -272,23 +289,6 @@ impl Planner<'_> {
     }
 }
 
-/// An expression that is made of parts of another one, with those of its subqueries that it needs.
-pub(super) fn part_of(whole: &Value, scalar: Scalar) -> Value {
-    let (mut read, mut subqueries) = (Vec::new(), Vec::new());
-    scalar.collect_columns(&mut read);
-    for subquery in whole.subqueries.iter().rev() {
-        if read.contains(&subquery.slot) {
-            if let Some(operand) = subquery.operand() {
-                operand.collect_columns(&mut read);
-            }
-            subqueries.push(subquery.clone());
-        }
-    }
-    subqueries.reverse();
-    guard(&scalar, &mut Vec::new(), &mut subqueries);
-    Value::new(scalar, subqueries)
-}
-
 pub(super) fn type_of(expr: &Expr, scope: &Scope) -> Planned<SqlType> {
     expr.to_field(scope.0.as_ref())
         .map(|(_, field)| sql_type_of(&field))
@@ -309,66 +309,4 @@ fn negate(scalar: Scalar, negated: bool) -> Scalar {
     } else {
         scalar
     }
-}
-
-/// Tells each subquery under which conditions the expression looks at it: one in a branch that is not taken must not fail.
-fn guard(scalar: &Scalar, guards: &mut Vec<(Scalar, bool)>, subqueries: &mut [Subquery]) {
-    let outer = guards.len();
-    let is = |truth, operand: &Scalar| Scalar::Is {
-        truth,
-        negated: false,
-        operand: Box::new(operand.clone()),
-    };
-    match scalar {
-        Scalar::Column(slot) => {
-            if let Some(subquery) = subqueries.iter_mut().find(|it| it.slot == *slot) {
-                subquery.guards = guards.clone();
-                if let Some(operand) = subquery.operand().cloned() {
-                    guard(&operand, guards, subqueries);
-                }
-            }
-        }
-        Scalar::And(parts) | Scalar::Or(parts) | Scalar::Coalesce(parts) => {
-            for part in parts {
-                guard(part, guards, subqueries);
-                guards.push(match scalar {
-                    Scalar::And(_) => (is(Truth::False, part), false),
-                    Scalar::Or(_) => (part.clone(), false),
-                    _ => (is(Truth::Null, part), true),
-                });
-            }
-        }
-        Scalar::Case {
-            operand,
-            blank_padded,
-            branches,
-            otherwise,
-        } => {
-            operand.iter().for_each(|it| guard(it, guards, subqueries));
-            for (when, then) in branches {
-                guard(when, guards, subqueries);
-                let taken = operand.clone().map_or_else(
-                    || when.clone(),
-                    |left| Scalar::Compare {
-                        comparison: Comparison::Eq,
-                        blank_padded: *blank_padded,
-                        left,
-                        right: Box::new(when.clone()),
-                    },
-                );
-                guards.push((taken, true));
-                guard(then, guards, subqueries);
-                guards.last_mut().expect("it was just added").1 = false;
-            }
-            otherwise
-                .iter()
-                .for_each(|it| guard(it, guards, subqueries));
-        }
-        other => other
-            .clone()
-            .parts()
-            .into_iter()
-            .for_each(|part| guard(part, guards, subqueries)),
-    }
-    guards.truncate(outer);
 }

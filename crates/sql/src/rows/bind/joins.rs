@@ -4,7 +4,8 @@
 //! begin with either side; where it begins with `x`, it looks for one row only.
 
 use super::Bound;
-use super::expressions::{hash_alike, part_of};
+use super::expressions::hash_alike;
+use super::guards::guarded;
 use super::volatile::REPEATED;
 use crate::direct::folding::may_fold;
 use crate::direct::{Scalar, implied};
@@ -154,7 +155,7 @@ impl Planner<'_> {
         // The sides of an equality keep their types.
         let value = |term| Value {
             is_hashable: condition.is_hashable,
-            ..part_of(&condition, term)
+            ..guarded(term, &condition.subqueries)
         };
         terms.into_iter().map(value).collect()
     }

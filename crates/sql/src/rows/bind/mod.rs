@@ -7,6 +7,7 @@ mod bodies;
 mod expressions;
 mod full_joins;
 mod groups;
+mod guards;
 mod joins;
 mod sources;
 mod unions;

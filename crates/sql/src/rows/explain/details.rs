@@ -137,12 +137,9 @@ impl Tree<'_> {
     }
 
     fn name_table(&mut self, scan: &Scan) {
-        let name = match super::is_alias(&scan.alias, &scan.path) {
-            true => &*scan.alias,
-            false => &scan.path.named_table().name,
-        };
+        let name = super::name_of(scan);
         let columns = scan.path.codec.table().columns.iter();
-        self.name_columns(scan.first, name, columns.map(|it| it.name.as_str()));
+        self.name_columns(scan.first, &name, columns.map(|it| it.name.as_str()));
     }
 
     fn name_columns<'c>(&mut self, first: Slot, table: &str, all: impl Iterator<Item = &'c str>) {
