@@ -84,8 +84,8 @@ fn rows(
     if !ctx.rights().is_superuser {
         return Err(denied(format!("permission denied for view {view}")));
     }
-    let (instance, _) = ctx.effects.session()?;
-    let Some(files) = instance.login_files.get() else {
+    let instance = ctx.effects.session().ok().map(|(instance, _)| instance);
+    let Some(files) = instance.as_ref().and_then(|it| it.login_files.get()) else {
         return Ok(Vec::new());
     };
     let mut out = RowBuilder::new("pg_catalog", view)?;
