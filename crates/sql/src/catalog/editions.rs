@@ -81,6 +81,7 @@ impl Catalog {
             parameters.chain([routine.returns]).chain(state)
         });
         self.may_be_column_type(relation.oid)
+            || self.is_view_column_type(relation.oid)
             || of_routines.any(|it| it % DERIVED_ID_STEP == relation.oid)
     }
 }

@@ -1,12 +1,12 @@
 //! Finding objects by something else than their ids, without going through all of them.
 //!
-//! An object is listed under *keys* that follow from its own descriptor alone, and not from the types in it, which are renewed in
-//! place. So only [`Catalog::put`] and [`Catalog::remove`] change them, and descriptors may come in any order.
+//! An object is listed under *keys* that follow from its own descriptor alone, and not from the insides of its types, which are
+//! renewed in place. So only [`Catalog::put`] and [`Catalog::remove`] change them, and descriptors may come in any order.
 //! Objects are found in the order of their ids, as a scan would find them.
 
 use super::Catalog;
 use super::descriptor::{ObjectId, Sequence, Table, View};
-use super::row_types::DERIVED_ID_STEP;
+use super::row_types::{DERIVED_ID_STEP, relation_of_rows};
 use crate::query::type_names::kept_id;
 use rpds::RedBlackTreeSetSync;
 use rustc_hash::FxBuildHasher;
@@ -36,6 +36,8 @@ pub(super) enum Key {
     DrawsFrom(ObjectId),
     /// A stored query, by a relation that it reads or whose row type it may name.
     Over(ObjectId),
+    /// A stored query, by a relation whose rows, or arrays of them, are one of its columns.
+    RowsOf(ObjectId),
     /// A table or view that has rules, by its database.
     Rules(ObjectId),
     /// A table that has policies, by its database.
@@ -91,6 +93,11 @@ impl Catalog {
             .any(|it| it.not_null_name.as_deref() == Some(name))
     }
 
+    /// Whether a column of a view has this relation's row type.
+    pub(super) fn is_view_column_type(&self, relation: ObjectId) -> bool {
+        self.look_up(Key::RowsOf(relation)).next().is_some()
+    }
+
     pub(super) fn look_up(&self, key: Key) -> impl Iterator<Item = ObjectId> {
         (self.lookups.0.range((key, 0)..=(key, ObjectId::MAX))).map(|it| it.1)
     }
@@ -126,6 +133,8 @@ impl Catalog {
             let named = view.query.split('"').filter_map(kept_id);
             keys.extend(named.map(|it| Key::Over(it % DERIVED_ID_STEP)));
             keys.extend(view.depends_on.iter().copied().map(Key::Over));
+            let held = view.columns.iter().filter_map(|it| relation_of_rows(&it.1));
+            keys.extend(held.map(Key::RowsOf));
             if !view.rules.is_empty() {
                 keys.insert(Key::Rules(view.database));
             }

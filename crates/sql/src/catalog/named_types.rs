@@ -3,7 +3,7 @@
 use super::Catalog;
 use super::descriptor::*;
 use super::lookups::Key;
-use super::row_types::{DERIVED_ID_STEP, relation_of_rows};
+use super::row_types::{DERIVED_ID_STEP, relation_of_rows, row_type_oid};
 use crate::context::ExprSettings;
 use std::sync::Arc;
 use types::SqlType;
@@ -165,11 +165,19 @@ impl Catalog {
                     let row = SqlType::Composite(table.row_type());
                     self.renew_in_types(row.oid(), &row);
                     self.renew_in_relations(&row);
+                } else if self.is_view_column_type(table.oid) {
+                    self.renew_in_views(&SqlType::Composite(table.row_type()));
                 }
             }
             Descriptor::View(view) => {
                 for (_, sql_type) in &mut view.columns {
                     self.renewed(sql_type);
+                }
+                // The types of views that have each other's rows would grow with each change.
+                let own = row_type_oid(view.oid);
+                let is_circular = view.columns.iter().any(|(_, it)| it.contains(own));
+                if self.is_view_column_type(view.oid) && !is_circular {
+                    self.renew_in_views(&SqlType::Composite(view.row_type()));
                 }
             }
             Descriptor::Type(named) => {
@@ -205,8 +213,12 @@ impl Catalog {
             |table| table.types().any(uses),
             |table| table.types_mut().into_iter().for_each(|it| renew(it, new)),
         );
+        self.renew_in_views(new);
+    }
+
+    fn renew_in_views(&mut self, new: &SqlType) {
         self.views.update(
-            |view| view.columns.iter().any(|(_, it)| uses(it)),
+            |view| view.columns.iter().any(|(_, it)| it.contains(new.oid())),
             |view| view.columns.iter_mut().for_each(|(_, it)| renew(it, new)),
         );
     }
