@@ -75,6 +75,14 @@ pub fn functions() -> Vec<Function> {
     }));
     let routines = [sagas::routines::all(), replicated::routines::all()];
     all.extend(routines.into_iter().flatten().map(|it| routine(it)));
+    all.extend(
+        crate::transaction_ids::routines::ALL
+            .iter()
+            .map(|it| Function {
+                schema: CATALOG,
+                ..routine(it)
+            }),
+    );
     all.sort();
     all.dedup();
     all

@@ -41,6 +41,7 @@ pub(super) fn is_routine(d: &DdlContext<'_>, wanted: &RoutineName, error: &Error
     let registry = d.analyser.planner_for(d.catalog)?.registry;
     let is_built_in = schema.as_deref().is_none_or(|it| it == "pg_catalog")
         && (!registry.overloads(&name).is_empty()
+            || crate::pg_catalog::routines::is_built_in(&name)
             || is_aggregate(&name)
             || crate::query::missing::function(&name).is_some());
     let is_of_extension = d.catalog.extensions(d.database).iter().any(|it| {

@@ -36,11 +36,6 @@ pub static ALL: LazyLock<Vec<Arc<Routine>>> = LazyLock::new(|| {
         .collect()
 });
 
-/// The overloads of a name.
-pub fn named(name: &str) -> impl Iterator<Item = &'static Arc<Routine>> {
-    ALL.iter().filter(move |it| it.name == name)
-}
-
 fn routine(oid: ObjectId, text: &'static str) -> Routine {
     let function = signature(text, Volatility::Volatile);
     let ReturnType::Exact(returns) = &function.returns else {

@@ -26,10 +26,15 @@ fn list(is_shown: bool, element: SqlType, values: impl Iterator<Item = Datum>) -
 }
 
 /// The functions of `pg_catalog` that are planned as routines.
-pub(super) fn built_in() -> impl Iterator<Item = &'static Arc<Routine>> {
+pub(crate) fn built_in() -> impl Iterator<Item = &'static Arc<Routine>> {
     (crate::large_objects::routines::ALL.iter())
         .chain(crate::ddl::events::ROUTINES.iter())
         .chain(crate::transaction_ids::routines::ALL.iter())
+}
+
+/// Whether one of those has this name. None is immutable.
+pub(crate) fn is_built_in(name: &str) -> bool {
+    built_in().any(|it| it.name == name)
 }
 
 pub fn pg_proc(ctx: &StatementContext) -> Result<Vec<Row>> {

@@ -105,6 +105,8 @@ pub(crate) struct Binder<'p> {
     pub ctid_columns: BTreeSet<String>,
     /// The text that is being bound names `xmin`, so its tables have that column.
     pub shows_xmin: bool,
+    /// Of the items of FROM so far: see [`super::xmin_order`].
+    pub xmin_columns: Vec<datafusion::common::Column>,
     /// A function that acts on the cluster is called.
     pub acts: Option<&'static Action>,
     /// Aggregates in subqueries that are over the rows of a query around.
@@ -157,6 +159,7 @@ impl<'p> Binder<'p> {
             shows_row_keys: false,
             ctid_columns: BTreeSet::new(),
             shows_xmin: planner.surrounding.shows_xmin,
+            xmin_columns: Vec::new(),
             acts: None,
             moved_out: Vec::new(),
             operands: Vec::new(),

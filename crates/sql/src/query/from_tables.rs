@@ -200,14 +200,12 @@ impl Binder<'_> {
                 .map(|s| s.name.clone())
                 .or_else(|| schema.map(str::to_string)),
         };
-        self.scan(
-            &table.name,
-            schema,
-            source,
-            columns,
-            alias,
-            Some((table.clone(), only)),
-        )
+        let stored = Some((table.clone(), only));
+        let factor = self.scan(&table.name, schema, source, columns, alias, stored)?;
+        let columns = factor.names.relations.iter().flat_map(|it| &it.columns);
+        let xmin = columns.filter(|it| it.attribute == XMIN_ATTRIBUTE);
+        (self.xmin_columns).extend(xmin.filter_map(|it| it.value.expr.try_as_col().cloned()));
+        Ok(factor)
     }
 
     fn sequence(
@@ -347,7 +345,14 @@ impl Binder<'_> {
         self.in_view = outer;
         self.common_tables = hidden;
         let bound = self.settle_unknowns(bound?)?;
-        let mut bound = bound;
+        // In release 0.1 `pg_current_xact_id()` was a `bigint`.
+        let mut kept = Vec::from_iter(bound.columns.iter().map(|it| it.ty.clone()));
+        for (ty, (_, declared)) in kept.iter_mut().zip(&view.columns) {
+            if types::packed::xid::XID8.is(ty) {
+                ty.clone_from(declared);
+            }
+        }
+        let mut bound = self.coerce_columns(bound, &kept)?;
         if view.has_option("security_barrier") {
             bound.plan = super::barrier::barrier(bound.plan);
         }
@@ -377,6 +382,11 @@ impl Binder<'_> {
     ) -> Result<Factor> {
         let qualifier = self.qualifier(shown);
         let reference = TableReference::bare(qualifier.clone());
+        for name in bound.columns.iter().map(|it| &it.internal) {
+            if self.gives_xmin(&bound.plan, name) {
+                (self.xmin_columns).push(Column::new(Some(reference.clone()), name));
+            }
+        }
         let mut plan = unqualified(bound.plan, &bound.columns)?;
         // These are there for what their calls do, as is a column of type void.
         let calls = if self.has_effects {

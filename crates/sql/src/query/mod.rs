@@ -157,6 +157,7 @@ pub(crate) mod windows;
 pub(crate) mod with;
 mod working_table;
 mod written_keys;
+mod xmin_order;
 mod xml;
 
 pub use casts::CastUdf;

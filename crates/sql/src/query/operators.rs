@@ -196,6 +196,9 @@ impl<'p> Binder<'p> {
         if let Some(test) = self.compare_ctid(&left, operator, &right)? {
             return Ok(test);
         }
+        self.refuse_xmin_order(operator, [&left, &right])?;
+        left = self.before_comparison(left, &right)?;
+        right = self.before_comparison(right, &left)?;
         self.collate_alike([&mut left, &mut right])?;
         // Beside a char(n) a varchar loses its blanks at the end too; a text does not.
         let (left, right) = match (&left.ty, &right.ty) {

@@ -1,8 +1,9 @@
 //! `pg_current_xact_id()::xid` and `txid_current() % 4294967296` are how programs say "the `xmin` of my own rows".
 //!
 //! A transaction that has written before it asked for its id has another `xmin` ([`crate::session::own_id`]). So where its id is cut
-//! to 32 bits, that `xmin` takes the id's place.
+//! to 32 bits or is compared with an `xid`, that `xmin` takes the id's place.
 
+use super::CastUdf;
 use super::binder::Binder;
 use super::functions::FunctionUdf;
 use super::in_order::has_call;
@@ -13,7 +14,7 @@ use crate::transaction_ids::routines::IdFunction;
 use datafusion::logical_expr::Expr;
 use std::sync::Arc;
 use types::packed::Value;
-use types::packed::xid::{XID8, Xid8};
+use types::packed::xid::{XID, XID8, Xid8};
 use types::{Datum, Result, SqlType};
 
 impl Binder<'_> {
@@ -37,15 +38,36 @@ impl Binder<'_> {
         }
     }
 
+    /// One side of a comparison. `xmin::text = txid_current()::text` holds for PostgreSQL's first four billion ids.
+    pub(super) fn before_comparison(&mut self, side: Typed, other: &Typed) -> Result<Typed> {
+        if XID8.is(&side.ty) && other.ty == SqlType::Int8 {
+            // For definitions of release 0.1, where `pg_current_xact_id()` was a `bigint`.
+            let side = self.coerce(side, &SqlType::Int8, true)?;
+            return self.before_comparison(side, other);
+        }
+        Ok(match is_cast_of_xid(&other.expr) {
+            true => self.before_cast_to_xid(side),
+            false => side,
+        })
+    }
+
     fn may_be_own_id(&self, value: &Typed) -> bool {
         let tells_id = |function: &ScalarFunction| {
             let callee = function.callee.as_ref();
             (callee.and_then(|it| IdFunction::of(&it.routine))).is_some_and(IdFunction::tells_id)
         };
         let is_variable = matches!(value.expr, Expr::Placeholder(_));
-        (value.ty == SqlType::Int8 || XID8.is(&value.ty))
+        (matches!(value.ty, SqlType::Int8 | SqlType::Text) || XID8.is(&value.ty))
             && (is_variable && self.shows_xmin || has_call(&value.expr, tells_id))
     }
+}
+
+fn is_cast_of_xid(expr: &Expr) -> bool {
+    let Expr::ScalarFunction(call) = expr else {
+        return false;
+    };
+    CastUdf::of(&call.func)
+        .is_some_and(|it| XID.is(&it.from) || call.args.iter().any(is_cast_of_xid))
 }
 
 /// The arguments: the value, and the divisor or mask, if there is one. That may be a parameter.
@@ -70,6 +92,10 @@ fn evaluate(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
     };
     Ok(match &args[0] {
         Datum::Int8(id) => Datum::Int8(replaced(id.cast_unsigned()).cast_signed()),
+        Datum::Text(text) => match text.parse::<u64>() {
+            Ok(id) if replaced(id) != id => Datum::Text(replaced(id).to_string().as_str().into()),
+            _ => args[0].clone(),
+        },
         id => Xid8(replaced(Xid8::unpack(id)?.0)).pack(),
     })
 }

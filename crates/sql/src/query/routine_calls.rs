@@ -404,7 +404,9 @@ impl Binder<'_> {
             .is_some_and(|it| it.within.contains(&routine.oid));
         let has_rows = std::iter::successors(Some(site.scope), |it| it.parent)
             .any(|it| !it.relations.is_empty());
+        let follows_writes = IdFunction::of(&routine).is_some_and(IdFunction::follows_writes);
         let is_ahead = is_constant
+            && (!follows_writes || matches!(site.clause, "WHERE" | "LIMIT"))
             && (has_rows || site.clause == "LIMIT")
             && !is_recursive
             && !around.is_definition

@@ -47,13 +47,10 @@ impl Binder<'_> {
             return Ok(None);
         };
         let within = schema.last().map(String::as_str);
-        let others = crate::ddl::events::ROUTINES.iter();
-        let others = others.chain([&*crate::functions::REWRITE_BY_QUERY]);
-        let others = others.chain(crate::functions::xml_rows::ROUTINES.iter());
-        let others = others.chain(crate::transaction_ids::routines::ALL.iter());
-        let built_in = crate::large_objects::routines::named(name)
-            .chain(others.filter(|it| it.name == *name))
-            .filter(|_| matches!(within, None | Some("pg_catalog")));
+        let built_in = crate::pg_catalog::routines::built_in()
+            .chain([&*crate::functions::REWRITE_BY_QUERY])
+            .chain(crate::functions::xml_rows::ROUTINES.iter())
+            .filter(|it| it.name == *name && matches!(within, None | Some("pg_catalog")));
         let mut routines: Vec<_> = built_in.cloned().collect();
         if within == Some("phantom") {
             routines.extend(crate::sagas::routines::named(name).cloned());

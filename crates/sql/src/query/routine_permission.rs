@@ -81,7 +81,9 @@ impl<'a> Planner<'a> {
 
     /// Whether a function's name has an id, or is a built-in one.
     fn needs_no_path(&self, name: &str) -> bool {
-        super::type_names::kept_id(name).is_some() || !self.registry.overloads(name).is_empty()
+        super::type_names::kept_id(name).is_some()
+            || !self.registry.overloads(name).is_empty()
+            || crate::pg_catalog::routines::is_built_in(name)
     }
 
     fn routine_around(&self) -> Option<&Arc<Routine>> {

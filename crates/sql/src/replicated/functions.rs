@@ -243,7 +243,7 @@ fn flaw(
         let name = word(at);
         if is(at + 1, Symbol::LeftParen) {
             let overloads = registry.overloads(&name);
-            if !overloads.is_empty()
+            if (!overloads.is_empty() || crate::pg_catalog::routines::is_built_in(&name))
                 && overloads
                     .iter()
                     .all(|it| it.volatility != Volatility::Immutable)

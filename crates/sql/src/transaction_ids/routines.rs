@@ -47,6 +47,11 @@ impl IdFunction {
         self.2 != Tells::Snapshot
     }
 
+    /// Whether the rows that its own statement writes may change its value.
+    pub fn follows_writes(self) -> bool {
+        self.2 == Tells::IdIfAssigned
+    }
+
     /// Its value, if that takes no waiting and has no effect.
     pub fn at_hand(self, ctx: &StatementContext) -> Option<Datum> {
         if !self.tells_id() {

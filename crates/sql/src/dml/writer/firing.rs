@@ -400,7 +400,7 @@ impl Writer<'_> {
     }
 
     pub(super) fn has_calls_to_settle(&self, prepared: &Prepared) -> bool {
-        self.ctx.queue.is_some() && (prepared.waits || self.txn.statements() != self.statement)
+        prepared.waits || self.ctx.queue.is_some() && self.txn.statements() != self.statement
     }
 
     /// Makes the calls that generated columns, checks and indexes need for these rows, so that they can be evaluated without
