@@ -72,13 +72,20 @@ pub(crate) enum Shape {
 }
 
 /// A query as a function of what it takes from outside.
-#[derive(Clone, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct NestedQuery {
     plan: Arc<LogicalPlan>,
     slots: Vec<Slot>,
     shape: Shape,
     returns: FieldRef,
     signature: Signature,
+}
+
+/// Without the plan. A lateral query stands in several calls, so the work would multiply with each level of them.
+impl Hash for NestedQuery {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (&self.slots, &self.shape, &self.returns).hash(state);
+    }
 }
 
 impl fmt::Debug for NestedQuery {
@@ -272,13 +279,20 @@ impl NestedQuery {
 }
 
 /// One column's array out of [`Shape::Rows`].
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ListOf {
     /// The lateral query of the rows as it was bound, for the row executor.
     pub query: Option<Arc<LogicalPlan>>,
     column: usize,
     returns: FieldRef,
     signature: Signature,
+}
+
+/// Without the query, as for [`NestedQuery`].
+impl Hash for ListOf {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (self.column, &self.returns).hash(state);
+    }
 }
 
 impl ListOf {
