@@ -23,6 +23,7 @@ use futures::stream::BoxStream;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use syntax::text::may_hold_secret;
 use syntax::{ExplainOptions, Statement};
 use types::trace::Span;
 use types::{Error, Result, SqlState};
@@ -378,19 +379,20 @@ impl Ended<'_> {
     #[cold]
     fn keep_as_slow(&self, micros: u64, batch_plan: Option<(usize, String)>) {
         let text = beginning(self.text, MAX_TEXT_BYTES);
-        // Plans have the constants in them.
-        let hides = syntax::text::may_hold_secret(self.text);
-        let batch_plan =
-            batch_plan.map(|(query, plan)| (query, if hides { String::new() } else { plan }));
-        let plan = plan_of(&self.prepared.plan, batch_plan).map(|mut plan| {
-            if hides {
-                plan.hide_details();
-            }
-            let explanation = Explanation {
+        // Plans have the constants in them, also those of what EXECUTE runs, of views and of inlined functions.
+        let has_secret = may_hold_secret(self.text) || may_hold_secret(&self.prepared.text);
+        let hides = |plan: &str| has_secret || may_hold_secret(plan);
+        let batch_plan = batch_plan
+            .map(|(query, plan)| (query, if hides(&plan) { String::new() } else { plan }));
+        let plan = plan_of(&self.prepared.plan, batch_plan).map(|plan| {
+            let mut explanation = Explanation {
                 plan,
                 facts: Vec::new(),
                 nanos: None,
             };
+            if explanation.lines(SHOWN).iter().any(|line| hides(line)) {
+                explanation.plan.hide_details();
+            }
             beginning(&explanation.lines(SHOWN).join("\n"), MAX_TEXT_BYTES).to_owned()
         });
         self.instance.monitor.note_slow(SlowStatement {

@@ -77,6 +77,11 @@ impl Tree<'_> {
                 self.name_alike(&outputs, &inputs);
                 shown.add_keys("Group Key", self.names_of(&inputs));
                 self.name_aggregates(&sets.aggregates, shown);
+                for (slot, places) in &sets.masks {
+                    let keys = Vec::from_iter(places.iter().map(|at| self.names.get(inputs[*at])));
+                    self.names
+                        .set(*slot, format!("GROUPING({})", keys.join(", ")));
+                }
             }
             Step::Sort { order, .. } => shown.add_keys("Sort Key", self.sort_keys(order)),
             Step::Window(window) => {
@@ -139,7 +144,8 @@ impl Tree<'_> {
     fn name_table(&mut self, scan: &Scan) {
         let name = super::name_of(scan);
         let columns = scan.path.codec.table().columns.iter();
-        self.name_columns(scan.first, &name, columns.map(|it| it.name.as_str()));
+        let columns = columns.map(|it| it.name.as_str()).chain(["ctid"]);
+        self.name_columns(scan.first, &name, columns);
     }
 
     fn name_columns<'c>(&mut self, first: Slot, table: &str, all: impl Iterator<Item = &'c str>) {
