@@ -375,6 +375,13 @@ impl Instance {
             shared: Arc::clone(&shared),
         };
         self.admit(role, database, identity.pid, entry)?;
+        // A reload during the login has not found this session.
+        shared.with_settings(|settings| {
+            let newest = self.catalog.current();
+            if !newest.system_settings().eq(catalog.system_settings()) {
+                settings.offer(self.system_values(&newest));
+            }
+        });
         let mut session = Session::new(Arc::clone(self), shared, identity);
         session.replicates = params.replicates;
         session.admission.has_client = true;

@@ -10,9 +10,11 @@ use syntax::access::SettingChange;
 use types::{Error, Result, SqlState};
 
 /// What only makes sense for a session, a role or a database.
-const NOT_FOR_ALL: [&str; 7] = [
+const NOT_FOR_ALL: [&str; 9] = [
     MAX_STATEMENTS,
     "client_encoding",
+    "phantom.as_of",
+    "phantom.traceparent",
     "role",
     "session_authorization",
     "transaction_deferrable",

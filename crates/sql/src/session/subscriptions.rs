@@ -340,8 +340,8 @@ impl Session {
         }
     }
 
-    /// No rollback undoes what is done at the publisher.
-    fn require_alone(&self, what: &str) -> Result<()> {
+    /// For what cannot be a part of a transaction: no rollback undoes what is done at a publisher, say.
+    pub(super) fn require_alone(&self, what: &str) -> Result<()> {
         match self.counts_as_block() {
             true => Err(Error::new(
                 SqlState::ACTIVE_SQL_TRANSACTION,

@@ -18,6 +18,7 @@ use crate::response::{Notice, Response, ResultColumn, RowSet, RowSource, RowsTag
 use sqlparser::ast;
 use std::sync::Arc;
 use std::time::Duration;
+use syntax::access::AccessStatement;
 use syntax::{Discard, SetValue, Statement, TransactionModes};
 use txn::kv::WaitPolicy;
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
@@ -673,9 +674,26 @@ impl Session {
             return self.create_schema_with(schema, elements).await;
         }
         self.ensure_active();
+        let mut was_read_only = false;
+        if let syntax::ExtraStatement::Access(access) = definition
+            && matches!(**access, AccessStatement::System(_))
+        {
+            // A reload in the same transaction would not see it.
+            self.require_alone("ALTER SYSTEM")?;
+            // It must be able to take `default_transaction_read_only` back.
+            self.shared.refuse_if_only_reading("execute ALTER SYSTEM")?;
+            let txn = &mut self.active_mut()?.txn;
+            was_read_only = txn.is_read_only();
+            txn.set_read_only(false);
+        }
         self.refuse_if_read_only("a definition")?;
-        self.with_ddl(async |d: &mut DdlContext<'_>| ddl::extra::execute(definition, d).await)
-            .await
+        let tag = self
+            .with_ddl(async |d: &mut DdlContext<'_>| ddl::extra::execute(definition, d).await)
+            .await?;
+        if was_read_only {
+            self.active_mut()?.txn.set_read_only(true);
+        }
+        Ok(tag)
     }
 }
 
