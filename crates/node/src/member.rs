@@ -571,7 +571,7 @@ impl Member {
 
     /// Whether what is committed removes this very leader, and too few of the others know. Only it can tell them that
     /// they do not need its vote any more: were it to leave first, and another of the former members be dead, they
-    /// would wait for both.
+    /// would wait for both. Such an entry comes only from an earlier version, which removed voters in one step.
     fn leaves_others_behind(&self) -> bool {
         let leaves = |effect: &Effect| match effect {
             Effect::Members(descriptor) => {

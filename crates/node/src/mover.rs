@@ -3,7 +3,7 @@
 //! A replica is added in steps, each of which the group must have applied before the next is proposed:
 //!
 //! ```text
-//!   learner added ──► it has the log (perhaps by a snapshot) ──► it votes ──► another one leaves
+//!   learner added ──► it has the log (perhaps by a snapshot) ──► it votes ──► another one becomes a learner ──► that leaves
 //! ```
 //! So a shard never counts on a replica that is not up to date. A sequence that ends half way (its store dies,
 //! or leads no more) leaves a learner behind, which the next plan either promotes or removes, or a voter too many.
@@ -11,6 +11,9 @@
 //! Whoever leaves does so in a step of its own. Were it the same step in which another one becomes a voter, the members
 //! would be joint for a moment, and the outgoing ones would have to agree to its end: among them the one that has
 //! just gone, and without it perhaps too few.
+//!
+//! A voter becomes a learner before it leaves. It may be the only one to hear that its change is committed, if the leader crashes just then, and
+//! the others count on its vote until they know. A learner still gives that. The entry that removes it tells a majority of the one before.
 //!
 //! Where the voters must lie so that a region can be lost, no step between two sets of them is good enough. So these change
 //! jointly, and a voter that is to go becomes a learner in that step: it stays to agree to the end, and is removed afterwards.
@@ -291,13 +294,18 @@ impl Mover {
     }
 
     async fn take_away(&self, shard: ShardId, from: StoreId) -> Result<()> {
-        let mut descriptor = self.inspect(shard).await?.descriptor;
-        let Some(leaver) = descriptor.replica_on(from) else {
+        let mut seen = self.inspect(shard).await?;
+        let Some(id) = seen.descriptor.replica_on(from).map(|it| ReplicaId(it.id)) else {
             return Ok(());
         };
-        descriptor.replicas.retain(|replica| *replica != leaver);
-        let leave = Change::Remove(ReplicaId(leaver.id));
-        self.change(shard, vec![leave], descriptor).await
+        if seen.membership.voters.contains(&id) {
+            self.change(shard, vec![Change::AddLearner(id)], seen.descriptor)
+                .await?;
+            seen = self.inspect(shard).await?;
+        }
+        seen.descriptor.replicas.retain(|it| it.id != id.0);
+        self.change(shard, vec![Change::Remove(id)], seen.descriptor)
+            .await
     }
 
     /// A transaction loses its locks with the lease, so a move that can wait does, for a lull. That holds others up, so it is

@@ -274,10 +274,13 @@ fn whoever_was_full_catches_up() {
 }
 
 /// Two copies of a shard at once, a plan that was out of date, leaders that left, followers that waited for them or
-/// for more to be committed, what was told to a store while its disk was full, and a copy that greeted a new node: each was found by one of these.
+/// for more to be committed, what was told to a store while its disk was full, a copy that greeted a new node, and a voter that
+/// left while others counted on it: each was found by one of these.
 #[test]
 fn seeds_that_once_failed_do_not() {
-    for seed in [7129, 2265, 1946, 1389, 1016, 13402, 105, 1468, 903, 29, 899] {
+    for seed in [
+        7129, 2265, 1946, 1389, 1016, 13402, 105, 1468, 903, 29, 899, 911795,
+    ] {
         if let Err(violation) = run(seed, &Options::default()) {
             panic!("{violation}");
         }
