@@ -208,6 +208,8 @@ async fn any_node_counts_the_statements_of_all_and_has_the_metrics_that_deploy_n
     let yearly =
         format!("CREATE BACKUP SCHEDULE yearly TO 'file://{to}' WITH (cron = '0 0 1 1 *')");
     run(&a, &yearly).await;
+    let idle = "CREATE SUBSCRIPTION s CONNECTION 'port=1' PUBLICATION p WITH (connect = false)";
+    run(&a, idle).await;
     serde_json::from_str::<Value>(DASHBOARD).expect("JSON");
     let wanted = &named(DASHBOARD) | &named(ALERTS);
     let began = Instant::now();
