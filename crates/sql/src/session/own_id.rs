@@ -1,4 +1,4 @@
-//! The id of the session's transaction ([`crate::transaction_ids`]), and the `xmin` of its rows.
+//! The id of the session's transaction (`transaction_ids`), and the `xmin` of its rows.
 //!
 //! That `xmin` is the lower half of the id, if the transaction has one before its first row. Otherwise it is the gateway's number
 //! (decision 41), and stays so when an id follows: a client may have been told it as the row's version.
