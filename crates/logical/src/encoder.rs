@@ -1,13 +1,16 @@
 //! Transactions as messages, in the format that a stream has chosen.
 
-use crate::{Format, Messages, pgoutput, position, test_decoding};
+use crate::{Format, Messages, pgoutput, position, test_decoding, wal2json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use types::packed::lsn::Lsn;
-use types::{Datum, FormatContext, SqlType, Timestamp};
+use types::{Datum, Error, FormatContext, Result, SqlState, SqlType, Timestamp};
 
 /// Relations that are remembered as described to the client. Beyond that all are described again.
 const DESCRIBED_RELATIONS: usize = 16_384;
+
+/// Of a transaction that is sent as one message: it is made in memory.
+const MAX_DOCUMENT_BYTES: usize = 256 << 20;
 
 /// A table as a stream shows it.
 #[derive(Clone, Debug, PartialEq)]
@@ -36,6 +39,30 @@ pub struct Column {
     pub user_type: Option<UserType>,
     /// It is a part of the replica identity.
     pub is_key: bool,
+    /// Empty unless the plugin is `wal2json`.
+    pub declaration: Declaration,
+}
+
+/// What the catalog says of a column.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Declaration {
+    /// As `pg_attribute.attnum`.
+    pub number: usize,
+    pub is_primary: bool,
+    pub not_null: bool,
+    pub default: Option<String>,
+    /// As `format_type` has it, and as `pg_type.typname`.
+    pub type_names: [String; 2],
+    /// The same of a domain's base type.
+    pub base_names: Option<[String; 2]>,
+}
+
+/// What was given to `pg_logical_emit_message`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Emitted {
+    pub is_transactional: bool,
+    pub prefix: String,
+    pub content: Vec<u8>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -54,6 +81,35 @@ pub(crate) enum RowChange<'r> {
     Delete(&'r [Datum]),
 }
 
+/// What a plugin is to write.
+#[derive(Clone, Copy)]
+pub(crate) enum Said<'r> {
+    Begin,
+    Row(&'r Relation, RowChange<'r>),
+    Truncate(&'r [Arc<Relation>]),
+    Message(&'r Emitted),
+    Commit,
+}
+
+/// Where that stands in the stream.
+#[derive(Clone, Copy)]
+pub(crate) struct Place {
+    pub at: Timestamp,
+    pub position: Lsn,
+    /// `false` for a change that follows another one of its transaction.
+    pub is_first: bool,
+}
+
+impl Place {
+    fn new(at: Timestamp, position: Lsn) -> Place {
+        Place {
+            at,
+            position,
+            is_first: true,
+        }
+    }
+}
+
 /// Writes the messages of one stream. A transaction begins with its first change, so none is empty.
 pub struct Encoder {
     format: Format,
@@ -61,6 +117,10 @@ pub struct Encoder {
     described: BTreeMap<u32, Arc<Relation>>,
     /// The transaction that has begun, and how many changes it has had.
     open: Option<(Timestamp, u64)>,
+    /// A message outside of transactions. Its position passes its timestamp only if nothing else follows there.
+    held: Option<(Timestamp, Emitted)>,
+    /// What `wal2json` has written of its next message.
+    document: Vec<u8>,
     /// Unix microseconds: the time of sending that messages name.
     pub now_micros: i64,
     pub messages: Messages,
@@ -74,6 +134,8 @@ impl Encoder {
             style,
             described: BTreeMap::new(),
             open: None,
+            held: None,
+            document: Vec::new(),
             now_micros: 0,
             messages: Messages::default(),
         }
@@ -86,7 +148,7 @@ impl Encoder {
         relation: &Arc<Relation>,
         old: Option<&[Datum]>,
         new: Option<&[Datum]>,
-    ) {
+    ) -> Result<()> {
         let change = match (old, new) {
             (None, Some(new)) => RowChange::Insert(new),
             (Some(old), None) => RowChange::Delete(old),
@@ -95,64 +157,128 @@ impl Encoder {
                 let has_moved = columns.any(|(column, (old, new))| column.is_key && old != new);
                 RowChange::Update((relation.identity == b'f' || has_moved).then_some(old), new)
             }
-            (None, None) => return,
+            (None, None) => return Ok(()),
         };
-        let position = self.next_change(at);
+        let place = self.next_change(at);
         self.describe(relation);
-        let out = self.messages.data(position, self.now_micros);
-        match self.format {
-            Format::Pgoutput { binary, .. } => {
-                pgoutput::row(out, relation, change, binary, &self.style);
-            }
-            Format::TestDecoding { .. } => test_decoding::row(out, relation, change, &self.style),
+        self.say(place, Said::Row(relation, change));
+        if self.document.len() > MAX_DOCUMENT_BYTES {
+            let message = format!(
+                "a transaction takes more than {} MiB as one document",
+                MAX_DOCUMENT_BYTES >> 20
+            );
+            return Err(Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
+                .hint("Give wal2json the option write-in-chunks, or format-version 2."));
         }
+        Ok(())
     }
 
     /// The commit at `at` has emptied these tables.
     pub fn truncate(&mut self, at: Timestamp, relations: &[Arc<Relation>]) {
-        let position = self.next_change(at);
+        let place = self.next_change(at);
         relations.iter().for_each(|it| self.describe(it));
-        let out = self.messages.data(position, self.now_micros);
-        match self.format {
-            Format::Pgoutput { .. } => pgoutput::truncate(out, relations),
-            Format::TestDecoding { .. } => test_decoding::truncate(out, relations),
+        self.say(place, Said::Truncate(relations));
+    }
+
+    /// Of those with one timestamp, the ones that are not transactional come before all else.
+    pub fn message(&mut self, at: Timestamp, emitted: Emitted) {
+        if matches!(&self.format, Format::Wal2json(it) if !it.has_prefix(&emitted.prefix)) {
+            return;
+        }
+        if emitted.is_transactional {
+            let place = self.next_change(at);
+            self.say(place, Said::Message(&emitted));
+        } else {
+            self.say_held(position::begin);
+            self.held = Some((at, emitted));
         }
     }
 
-    /// Ends the transaction that has begun. `false`: none has.
+    /// Of the transaction that has begun; 0 if none has.
+    pub fn transaction_id(&self) -> u32 {
+        self.open.map_or(0, |(at, _)| position::transaction_id(at))
+    }
+
+    /// Ends what has begun at a timestamp. `false`: nothing has.
     pub fn commit(&mut self) -> bool {
         let Some((at, _)) = self.open.take() else {
-            return false;
+            return self.say_held(position::after);
         };
-        let out = self.messages.data(position::after(at), self.now_micros);
-        match self.format {
-            Format::Pgoutput { .. } => pgoutput::commit(out, at),
-            Format::TestDecoding {
-                with_ids,
-                with_time,
-            } => test_decoding::commit(out, at, with_ids, with_time.then_some(&*self.style)),
-        }
+        self.say(Place::new(at, position::after(at)), Said::Commit);
         true
     }
 
-    fn next_change(&mut self, at: Timestamp) -> Lsn {
-        if self.open.is_none() {
-            let out = self.messages.data(position::begin(at), self.now_micros);
-            match self.format {
-                Format::Pgoutput { .. } => pgoutput::begin(out, at),
-                Format::TestDecoding { with_ids, .. } => test_decoding::begin(out, at, with_ids),
-            }
+    fn next_change(&mut self, at: Timestamp) -> Place {
+        let is_first = self.open.is_none();
+        if is_first {
+            self.say_held(position::begin);
+            self.say(Place::new(at, position::begin(at)), Said::Begin);
         }
         let (begun, changes) = self.open.get_or_insert((at, 0));
         assert_eq!(*begun, at, "the transaction before has not ended");
         *changes += 1;
-        position::change(at, *changes - 1)
+        let wraps = matches!(self.format, Format::Pgoutput { .. });
+        Place {
+            at,
+            position: position::change(at, *changes - 1, wraps),
+            is_first,
+        }
+    }
+
+    fn say_held(&mut self, position: fn(Timestamp) -> Lsn) -> bool {
+        let Some((at, emitted)) = self.held.take() else {
+            return false;
+        };
+        self.say(Place::new(at, position(at)), Said::Message(&emitted));
+        true
+    }
+
+    fn say(&mut self, place: Place, said: Said<'_>) {
+        let (at, style) = (place.at, &*self.style);
+        match &self.format {
+            Format::Pgoutput { binary, .. } => {
+                let out = self.messages.data(place.position, self.now_micros);
+                match said {
+                    Said::Begin => pgoutput::begin(out, at),
+                    Said::Row(table, change) => pgoutput::row(out, table, change, *binary, style),
+                    Said::Truncate(tables) => pgoutput::truncate(out, tables),
+                    Said::Message(emitted) => pgoutput::message(out, place.position, emitted),
+                    Said::Commit => pgoutput::commit(out, at),
+                }
+            }
+            Format::TestDecoding {
+                with_ids,
+                with_time,
+            } => {
+                let out = self.messages.data(place.position, self.now_micros);
+                match said {
+                    Said::Begin => test_decoding::begin(out, at, *with_ids),
+                    Said::Row(table, change) => test_decoding::row(out, table, change, style),
+                    Said::Truncate(tables) => test_decoding::truncate(out, tables),
+                    Said::Message(emitted) => test_decoding::message(out, emitted),
+                    Said::Commit => {
+                        test_decoding::commit(out, at, *with_ids, with_time.then_some(style))
+                    }
+                }
+            }
+            Format::Wal2json(options) => {
+                let writer = wal2json::Writer {
+                    options,
+                    style,
+                    place,
+                };
+                writer.write(said, &mut self.document, |document| {
+                    let out = self.messages.data(place.position, self.now_micros);
+                    out.extend(std::mem::take(document));
+                });
+            }
+        }
     }
 
     /// Tells the client of a table's columns, unless it knows them.
     fn describe(&mut self, relation: &Arc<Relation>) {
         let known = self.described.get(&relation.oid);
-        if matches!(self.format, Format::TestDecoding { .. })
+        if !matches!(self.format, Format::Pgoutput { .. })
             || known.is_some_and(|known| Arc::ptr_eq(known, relation))
         {
             return;
@@ -181,84 +307,4 @@ pub(crate) fn commit_micros(at: Timestamp) -> i64 {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// `CREATE TABLE i (a int NOT NULL, b text)`, with a unique index on `a` as its replica identity.
-    fn relation() -> Arc<Relation> {
-        let column = |name: &str, sql_type: SqlType| Column {
-            name: name.into(),
-            quoted_name: name.into(),
-            type_oid: sql_type.oid(),
-            type_name: sql_type.bare_name(),
-            sql_type,
-            user_type: None,
-            is_key: name == "a",
-        };
-        Arc::new(Relation {
-            oid: 7,
-            schema: "public".into(),
-            name: "i".into(),
-            quoted_name: "public.i".into(),
-            identity: b'i',
-            columns: vec![column("a", SqlType::Int4), column("b", SqlType::Text)],
-        })
-    }
-
-    /// What the plugin says of an insertion, two updates and a deletion.
-    fn story(format: Format) -> Vec<Vec<u8>> {
-        let row = |a, b: &str| vec![Datum::Int4(a), Datum::Text(b.into())];
-        let rows = [
-            None,
-            Some(row(1, "a")),
-            Some(row(1, "b")),
-            Some(row(2, "b")),
-            None,
-        ];
-        let mut encoder = Encoder::new(format, Arc::default());
-        for pair in rows.windows(2) {
-            let (old, new) = (pair[0].as_deref(), pair[1].as_deref());
-            encoder.row(Timestamp(9), &relation(), old, new);
-        }
-        assert!(encoder.commit() && !encoder.commit());
-        encoder
-            .messages
-            .iter()
-            .map(|it| it[25..].to_vec())
-            .collect()
-    }
-
-    #[test]
-    fn pgoutput_describes_a_table_once_and_sends_old_keys_where_they_differ() {
-        let messages = story(Format::Pgoutput {
-            publications: Vec::new(),
-            binary: false,
-        });
-        let expected: [&[u8]; 5] = [
-            b"R\0\0\0\x07public\0i\0i\0\x02\x01a\0\0\0\0\x17\xff\xff\xff\xff\0b\0\0\0\0\x19\xff\xff\xff\xff",
-            b"I\0\0\0\x07N\0\x02t\0\0\0\x011t\0\0\0\x01a",
-            b"U\0\0\0\x07N\0\x02t\0\0\0\x011t\0\0\0\x01b",
-            b"U\0\0\0\x07K\0\x02t\0\0\0\x011nN\0\x02t\0\0\0\x012t\0\0\0\x01b",
-            b"D\0\0\0\x07K\0\x02t\0\0\0\x012n",
-        ];
-        assert_eq!(messages[1..6], expected);
-        assert_eq!((messages[0].len(), messages[6].len()), (21, 26));
-    }
-
-    #[test]
-    fn test_decoding_writes_lines() {
-        let lines = story(Format::TestDecoding {
-            with_ids: false,
-            with_time: false,
-        });
-        let expected = [
-            "BEGIN",
-            "table public.i: INSERT: a[integer]:1 b[text]:'a'",
-            "table public.i: UPDATE: a[integer]:1 b[text]:'b'",
-            "table public.i: UPDATE: old-key: a[integer]:1 new-tuple: a[integer]:2 b[text]:'b'",
-            "table public.i: DELETE: a[integer]:2",
-            "COMMIT",
-        ];
-        assert_eq!(lines, expected.map(str::as_bytes));
-    }
-}
+mod tests;

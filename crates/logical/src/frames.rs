@@ -66,16 +66,21 @@ pub(crate) fn put_time(out: &mut Vec<u8>, unix_micros: i64) {
 /// What a client says while it reads a stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Feedback {
+    /// How far the client has received, and applied.
+    pub written: Lsn,
+    pub applied: Lsn,
     /// What is before it need not be sent again; zero: nothing is said of that.
     pub flushed: Lsn,
     pub wants_reply: bool,
 }
 
 impl Feedback {
-    /// A standby status update, whose written and applied positions are the flushed one.
+    /// A standby status update.
     pub fn encode(self, now_micros: i64) -> Vec<u8> {
         let mut out = vec![b'r'];
-        out.extend(self.flushed.0.to_be_bytes().repeat(3));
+        for position in [self.written, self.flushed, self.applied] {
+            out.extend(position.0.to_be_bytes());
+        }
         put_time(&mut out, now_micros);
         out.push(u8::from(self.wants_reply));
         out
@@ -87,7 +92,9 @@ impl Feedback {
             .split_first()
             .map(|(tag, rest)| (tag, rest.as_chunks()))
         {
-            Some((b'r', ([_written, flushed, _applied, _time], [reply]))) => Ok(Feedback {
+            Some((b'r', ([written, flushed, applied, _time], [reply]))) => Ok(Feedback {
+                written: Lsn(u64::from_be_bytes(*written)),
+                applied: Lsn(u64::from_be_bytes(*applied)),
                 flushed: Lsn(u64::from_be_bytes(*flushed)),
                 wants_reply: *reply != 0,
             }),

@@ -14,9 +14,10 @@ mod pgoutput;
 mod plugin;
 pub mod position;
 mod test_decoding;
+pub mod wal2json;
 
 pub use command::{Command, CreateSlot, SnapshotUse, StartReplication};
 pub use decoder::{Change, Field, PublishedTable, Received};
-pub use encoder::{Column, Encoder, Relation, UserType};
+pub use encoder::{Column, Declaration, Emitted, Encoder, Relation, UserType};
 pub use frames::{Feedback, Messages};
 pub use plugin::{Format, Plugin};

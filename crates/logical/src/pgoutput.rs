@@ -1,9 +1,10 @@
 //! The messages of the plugin `pgoutput` (PostgreSQL's manual, section 55.9).
 
-use crate::encoder::{Relation, RowChange, UserType, commit_micros};
+use crate::encoder::{Emitted, Relation, RowChange, UserType, commit_micros};
 use crate::frames::put_time;
 use crate::position;
 use std::sync::Arc;
+use types::packed::lsn::Lsn;
 use types::{Datum, FormatContext, Timestamp};
 
 pub(crate) fn begin(out: &mut Vec<u8>, at: Timestamp) {
@@ -95,6 +96,14 @@ pub(crate) fn truncate(out: &mut Vec<u8>, relations: &[Arc<Relation>]) {
     for relation in relations {
         out.extend_from_slice(&relation.oid.to_be_bytes());
     }
+}
+
+pub(crate) fn message(out: &mut Vec<u8>, position: Lsn, emitted: &Emitted) {
+    out.extend_from_slice(&[b'M', u8::from(emitted.is_transactional)]);
+    out.extend_from_slice(&position.0.to_be_bytes());
+    put_name(out, &emitted.prefix);
+    out.extend_from_slice(&(emitted.content.len() as u32).to_be_bytes());
+    out.extend_from_slice(&emitted.content);
 }
 
 fn put_value(

@@ -1,5 +1,7 @@
 //! Output plugins and their options.
 
+use crate::wal2json;
+use std::sync::Arc;
 use types::{Error, Result, SqlState};
 
 /// The newest version of pgoutput's protocol that PostgreSQL 15 speaks. Those above 1 only allow what need not be sent.
@@ -10,6 +12,7 @@ const MAX_PROTOCOL: u32 = 3;
 pub enum Plugin {
     Pgoutput,
     TestDecoding,
+    Wal2json,
 }
 
 /// A plugin with the options of one stream.
@@ -19,9 +22,12 @@ pub enum Format {
     Pgoutput {
         publications: Vec<String>,
         binary: bool,
+        messages: bool,
     },
     /// All tables, as lines of text.
     TestDecoding { with_ids: bool, with_time: bool },
+    /// The tables that the options name, as JSON.
+    Wal2json(Arc<wal2json::Options>),
 }
 
 impl Plugin {
@@ -30,8 +36,9 @@ impl Plugin {
         match name {
             "pgoutput" => Ok(Plugin::Pgoutput),
             "test_decoding" => Ok(Plugin::TestDecoding),
+            "wal2json" => Ok(Plugin::Wal2json),
             _ => Err(Error::unsupported(format!("output plugin \"{name}\""))
-                .hint("There are pgoutput and test_decoding.")),
+                .hint("There are pgoutput, test_decoding and wal2json.")),
         }
     }
 
@@ -40,12 +47,16 @@ impl Plugin {
         match self {
             Plugin::Pgoutput => pgoutput(options),
             Plugin::TestDecoding => test_decoding(options),
+            Plugin::Wal2json => Ok(Format::Wal2json(Arc::new(wal2json::Options::parse(
+                options,
+            )?))),
         }
     }
 }
 
 fn pgoutput(options: &[(String, Option<String>)]) -> Result<Format> {
     let (mut version, mut publications, mut binary) = (0, Vec::new(), false);
+    let mut messages = false;
     for (name, value) in options {
         let text = value.as_deref().unwrap_or_default();
         match name.as_str() {
@@ -54,8 +65,9 @@ fn pgoutput(options: &[(String, Option<String>)]) -> Result<Format> {
             }
             "publication_names" => publications = crate::command::names(text)?,
             "binary" => binary = flag(name, value)?,
-            // There are no such messages, and a transaction is known only once it is committed.
-            "messages" | "streaming" => drop(flag(name, value)?),
+            "messages" => messages = flag(name, value)?,
+            // A transaction is known only once it is committed.
+            "streaming" => drop(flag(name, value)?),
             "two_phase" if flag(name, value)? => return Err(two_phase()),
             "two_phase" => {}
             _ => return Err(invalid(format!("unrecognized pgoutput option: {name}"))),
@@ -75,6 +87,7 @@ fn pgoutput(options: &[(String, Option<String>)]) -> Result<Format> {
     Ok(Format::Pgoutput {
         publications,
         binary,
+        messages,
     })
 }
 
@@ -108,6 +121,6 @@ pub(crate) fn two_phase() -> Error {
     Error::unsupported("decoding of two-phase commits")
 }
 
-fn invalid(message: impl Into<String>) -> Error {
+pub(crate) fn invalid(message: impl Into<String>) -> Error {
     Error::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }

@@ -6,12 +6,13 @@
 //! | last digit | message |
 //! | --- | --- |
 //! | 0 | Begin |
-//! | 1 to D, and again from 1 | its changes |
+//! | 1 to D | its changes |
 //! | E | the commit, as Begin and Commit name it |
 //! | F | Commit: the end, from which a stream goes on with the next transaction |
 //!
-//! So a client that confirms the position of any message but Commit gets the whole transaction again. Neighbouring changes
-//! differ, since Debezium takes a message at the position at which it stopped for one that it has seen.
+//! So a client that confirms the position of any message but Commit gets the whole transaction again. With `pgoutput`, 1 follows D:
+//! Debezium takes a message at the position at which it stopped for one that it has seen. With the other plugins it stays D: Singer's
+//! taps leave out what lies below the highest position that they have seen.
 
 use types::Timestamp;
 use types::packed::lsn::Lsn;
@@ -43,8 +44,11 @@ pub(crate) fn begin(at: Timestamp) -> Lsn {
 }
 
 /// Of a transaction's change with this number, from 0 on.
-pub(crate) fn change(at: Timestamp, number: u64) -> Lsn {
-    within(at, 1 + number % CHANGE_DIGITS)
+pub(crate) fn change(at: Timestamp, number: u64, wraps: bool) -> Lsn {
+    match wraps {
+        true => within(at, 1 + number % CHANGE_DIGITS),
+        false => within(at, (1 + number).min(CHANGE_DIGITS)),
+    }
 }
 
 pub(crate) fn commit(at: Timestamp) -> Lsn {
@@ -63,7 +67,7 @@ mod tests {
     fn only_the_end_of_a_transaction_passes_it() {
         let at = Timestamp::from_millis(1_800_000_000_000);
         assert_eq!(passed(after(at)), at);
-        let changes = (0..40).map(|number| change(at, number));
+        let changes = (0..40).flat_map(|number| [true, false].map(|it| change(at, number, it)));
         for inside in changes.chain([begin(at), commit(at)]) {
             assert_eq!(passed(inside), at.prev());
             assert!(after(at.prev()) < inside && inside <= commit(at));

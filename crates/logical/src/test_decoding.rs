@@ -1,6 +1,6 @@
 //! The lines of the plugin `test_decoding` (PostgreSQL's manual, appendix F), which `pg_recvlogical` asks for by default.
 
-use crate::encoder::{Column, Relation, RowChange, commit_micros};
+use crate::encoder::{Column, Emitted, Relation, RowChange, commit_micros};
 use crate::position;
 use std::sync::Arc;
 use types::{Datum, FormatContext, SqlType, Timestamp};
@@ -68,6 +68,17 @@ pub(crate) fn truncate(out: &mut Vec<u8>, relations: &[Arc<Relation>]) {
         out,
         &["table ", &names.join(", "), ": TRUNCATE: (no-flags)"],
     );
+}
+
+pub(crate) fn message(out: &mut Vec<u8>, emitted: &Emitted) {
+    let head = format!(
+        "message: transactional: {} prefix: {}, sz: {} content:",
+        u8::from(emitted.is_transactional),
+        emitted.prefix,
+        emitted.content.len()
+    );
+    put(out, &[&head]);
+    out.extend_from_slice(&emitted.content);
 }
 
 fn literal(value: &Datum, column: &Column, style: &FormatContext) -> String {

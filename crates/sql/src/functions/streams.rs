@@ -3,12 +3,14 @@
 use super::define::{Definitions, boolean, constant, int8, invalid, oid, text};
 use super::{Evaluate, Registry, ReturnType, ScalarFunction, Volatility};
 use crate::context::StatementContext;
+use crate::notify::pending::Request;
 use crate::pg_catalog::relations::database;
 use crate::pg_catalog::value::{self, array};
-use crate::streams::peek::{self, Peek};
+use crate::streams::poll::{self, Poll};
 use crate::streams::slots::Slots;
-use crate::streams::{changes, views};
-use logical::{CreateSlot, SnapshotUse, position};
+use crate::streams::{changes, messages, views};
+use logical::{CreateSlot, Emitted, SnapshotUse, position};
+use std::sync::atomic::Ordering;
 use types::packed::Value;
 use types::packed::lsn::{Lsn, PG_LSN};
 use types::{
@@ -24,8 +26,15 @@ pub(crate) const OF_ALL_SHARDS: [&str; 5] = [
     "pg_current_wal_insert_lsn",
 ];
 
+/// Those whose calls are to be made once, and before their transaction goes on.
+pub(crate) const WITH_EFFECTS: [&str; 3] = [
+    "pg_logical_emit_message",
+    "set pg_logical_slot_get_changes",
+    "set pg_logical_slot_get_binary_changes",
+];
+
 pub(super) fn register(registry: &mut Registry) {
-    register_peeks(registry);
+    register_polls(registry);
     of_catalog(&mut Definitions::new(registry, Volatility::Stable));
     let d = &mut Definitions::new(registry, Volatility::Volatile);
     let changes = SqlType::array_of(SqlType::Composite(changes::COLUMNS.clone()));
@@ -55,6 +64,16 @@ pub(super) fn register(registry: &mut Registry) {
             })
         },
     );
+    // The fourth argument asks for a flush, which every message gets.
+    d.strict_all(
+        &[
+            "pg_logical_emit_message(bool, text, text) pg_lsn",
+            "pg_logical_emit_message(bool, text, bytea) pg_lsn",
+            "pg_logical_emit_message(bool, text, text, bool) pg_lsn",
+            "pg_logical_emit_message(bool, text, bytea, bool) pg_lsn",
+        ],
+        emit_message,
+    );
     d.strict("pg_drop_replication_slot(name) void", |ctx, args| {
         let (slots, name) = (slots(ctx)?, text(args, 0)?.to_string());
         wait(ctx, "pg_drop_replication_slot", async move {
@@ -77,9 +96,9 @@ pub(super) fn register_differences(registry: &mut Registry) {
     }
 }
 
-fn register_peeks(registry: &mut Registry) {
+fn register_polls(registry: &mut Registry) {
     let mut add = |signature, is_binary, evaluate: Evaluate| {
-        let rows = SqlType::Composite(peek::columns(is_binary));
+        let rows = SqlType::Composite(poll::columns(is_binary));
         registry.add(ScalarFunction {
             returns: ReturnType::Exact(SqlType::array_of(rows)),
             volatility: Volatility::Volatile,
@@ -91,12 +110,22 @@ fn register_peeks(registry: &mut Registry) {
     add(
         "set pg_logical_slot_peek_changes(name, pg_lsn, int4, variadic text) text",
         false,
-        |ctx, args| peek_changes(ctx, args, false),
+        |ctx, args| poll_changes(ctx, args, false, false),
     );
     add(
         "set pg_logical_slot_peek_binary_changes(name, pg_lsn, int4, variadic text) text",
         true,
-        |ctx, args| peek_changes(ctx, args, true),
+        |ctx, args| poll_changes(ctx, args, true, false),
+    );
+    add(
+        "set pg_logical_slot_get_changes(name, pg_lsn, int4, variadic text) text",
+        false,
+        |ctx, args| poll_changes(ctx, args, false, true),
+    );
+    add(
+        "set pg_logical_slot_get_binary_changes(name, pg_lsn, int4, variadic text) text",
+        true,
+        |ctx, args| poll_changes(ctx, args, true, true),
     );
 }
 
@@ -157,7 +186,12 @@ fn read_changes(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
     wait(ctx, "phantom.changes", read)
 }
 
-fn peek_changes(ctx: &StatementContext, args: &[Datum], is_binary: bool) -> Result<Datum> {
+fn poll_changes(
+    ctx: &StatementContext,
+    args: &[Datum],
+    is_binary: bool,
+    consumes: bool,
+) -> Result<Datum> {
     const FIRST_OPTION: usize = 3;
     let slots = slots(ctx)?;
     if args[0].is_null() {
@@ -185,7 +219,7 @@ fn peek_changes(ctx: &StatementContext, args: &[Datum], is_binary: bool) -> Resu
     // For both limits, zero means none.
     let upto = (!args[1].is_null()).then(|| lsn(args, 1)).transpose()?;
     let limit = args[2].as_i64().filter(|it| *it != 0);
-    let peek = Peek {
+    let poll = Poll {
         slot: text(args, 0)?.to_string(),
         upto: upto
             .filter(|it| it.0 != 0)
@@ -193,10 +227,44 @@ fn peek_changes(ctx: &StatementContext, args: &[Datum], is_binary: bool) -> Resu
         limit: limit.map_or(usize::MAX, |it| usize::try_from(it).unwrap_or(0)),
         options: options.collect::<Result<_>>()?,
         is_binary,
+        consumes,
     };
     let mut own = ctx.clone();
     own.calls = None;
-    wait(ctx, "pg_logical_slot_peek_changes", peek.read(own, slots))
+    let name = match consumes {
+        true => "pg_logical_slot_get_changes",
+        false => "pg_logical_slot_peek_changes",
+    };
+    wait(ctx, name, poll.read(own, slots))
+}
+
+/// A transactional message has no position before its commit: the answer is that of the statement, which lies before.
+fn emit_message(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
+    let (instance, session) = ctx.effects.session()?;
+    session.refuse_if_only_reading("emit messages")?;
+    let emitted = Emitted {
+        is_transactional: boolean(args, 0)?,
+        prefix: text(args, 1)?.to_string(),
+        content: match &args[2] {
+            Datum::Bytea(bytes) => bytes.to_vec(),
+            _ => text(args, 2)?.as_bytes().to_vec(),
+        },
+    };
+    if emitted.is_transactional && ctx.read_only {
+        let message = "cannot emit a transactional message in a read-only transaction";
+        return Err(Error::new(SqlState::READ_ONLY_SQL_TRANSACTION, message)
+            .hint("Give false as the first argument."));
+    }
+    let (database, pid, mut at) = (database(ctx), ctx.settings.backend_pid, ctx.view.at);
+    wait(ctx, "pg_logical_emit_message", async move {
+        if emitted.is_transactional {
+            session.channel_requests.add(Request::Emit(emitted))?;
+        } else {
+            at = messages::commit_alone(&instance, database, pid, &emitted).await?;
+            session.is_unrepeatable.store(true, Ordering::Relaxed);
+        }
+        Ok(position::after(at).pack())
+    })
 }
 
 fn create_slot(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {

@@ -45,7 +45,7 @@ fn part_key(lane: u8, part: u16) -> Vec<u8> {
 pub(crate) async fn write(txn: &mut Transaction, batch: &Batch) -> Result<()> {
     let bytes = serde_json::to_vec(batch).map_err(|error| Error::internal(error.to_string()))?;
     let (head, rest) = bytes.split_at(bytes.len().min(HEAD_BYTES));
-    let lane = lock_lane(txn, batch.pid.unsigned_abs()).await?;
+    let lane = lock_lane(txn, batch.pid.unsigned_abs(), head_key).await?;
     let mut parts: u16 = 0;
     for part in rest.chunks(PART_BYTES) {
         txn.put(part_key(lane, parts), part.to_vec())?;
@@ -54,12 +54,17 @@ pub(crate) async fn write(txn: &mut Transaction, batch: &Batch) -> Result<()> {
     txn.put(head_key(lane), [&parts.to_be_bytes(), head].concat())
 }
 
-async fn lock_lane(txn: &mut Transaction, pid: u32) -> Result<u8> {
+/// `key`: of a lane's row.
+pub(crate) async fn lock_lane(
+    txn: &mut Transaction,
+    pid: u32,
+    key: fn(u8) -> Vec<u8>,
+) -> Result<u8> {
     // Sessions that follow each other begin in lanes next to each other, so further tries are far from there.
     let lane = |attempt: u32| ((pid + attempt * 11) % LANES) as u8;
     for lane in (0..TRIES).map(lane) {
         if txn
-            .lock(&head_key(lane), LockMode::Update, WaitPolicy::SkipLocked)
+            .lock(&key(lane), LockMode::Update, WaitPolicy::SkipLocked)
             .await?
         {
             return Ok(lane);
@@ -68,8 +73,7 @@ async fn lock_lane(txn: &mut Transaction, pid: u32) -> Result<u8> {
     let wait = WaitPolicy::Wait {
         deadline_nanos: None,
     };
-    txn.lock(&head_key(lane(TRIES)), LockMode::Update, wait)
-        .await?;
+    txn.lock(&key(lane(TRIES)), LockMode::Update, wait).await?;
     Ok(lane(TRIES))
 }
 

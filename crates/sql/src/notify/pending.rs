@@ -1,6 +1,8 @@
-//! What LISTEN, UNLISTEN and NOTIFY have asked for in a transaction. It takes effect with the commit.
+//! What LISTEN, UNLISTEN, NOTIFY and `pg_logical_emit_message` have asked for in a transaction. It takes effect with the commit.
 
 use super::Notification;
+use crate::streams::messages;
+use logical::Emitted;
 use parking_lot::Mutex;
 use rustc_hash::FxHashSet;
 use std::sync::Arc;
@@ -19,6 +21,7 @@ pub(crate) enum Request {
     /// `None`: all channels.
     Unlisten(Option<Arc<str>>),
     Notify(Notification),
+    Emit(Emitted),
 }
 
 /// See the module. One per session; functions add to it from any thread.
@@ -35,6 +38,7 @@ struct State {
     /// Equal notifications of a transaction are sent once.
     notified: FxHashSet<Notification>,
     bytes: usize,
+    emitted_bytes: usize,
 }
 
 /// A channel that is written as an identifier is cut as identifiers are.
@@ -77,6 +81,11 @@ impl Pending {
             }
             state.bytes += notification.bytes();
         }
+        if let Request::Emit(emitted) = &request {
+            let bytes = state.emitted_bytes + messages::bytes(emitted);
+            messages::check_bytes(bytes)?;
+            state.emitted_bytes = bytes;
+        }
         state.requests.push(request);
         self.count.store(state.requests.len(), Ordering::Release);
         Ok(())
@@ -85,6 +94,10 @@ impl Pending {
     /// How many requests there are, to return to.
     pub fn mark(&self) -> usize {
         self.count.load(Ordering::Acquire)
+    }
+
+    pub fn has_messages(&self) -> bool {
+        self.state.lock().emitted_bytes > 0
     }
 
     pub fn undo_to(&self, mark: usize) {
@@ -96,6 +109,8 @@ impl Pending {
             if let Request::Notify(notification) = request {
                 state.bytes -= notification.bytes();
                 state.notified.remove(&notification);
+            } else if let Request::Emit(emitted) = request {
+                state.emitted_bytes -= messages::bytes(&emitted);
             }
         }
         self.count.store(mark, Ordering::Release);

@@ -1,4 +1,4 @@
-//! `pg_stat_activity`, `pg_stat_ssl` and `pg_locks`: the sessions of all nodes.
+//! `pg_stat_activity`, `pg_stat_replication`, `pg_stat_ssl` and `pg_locks`: the sessions of all nodes.
 //!
 //! As in PostgreSQL, locks of rows are not listed. A session that waits for one is shown as waiting for the transaction that has
 //! it, which is what the usual queries for blocked sessions join on.
@@ -10,12 +10,15 @@ use super::value::*;
 use crate::access::roles::READ_ALL_STATS;
 use crate::context::StatementContext;
 use crate::peers::survey::{SessionLine, Survey};
-use crate::session::activity::State;
+use crate::session::activity::{Activity, State};
 use crate::table_codec::Locked;
+use logical::position;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use types::packed::Value;
 use types::packed::inet::INET;
-use types::{Datum, Result, Row, SqlType};
+use types::packed::lsn::Lsn;
+use types::{Datum, Interval, Result, Row, SqlType};
 
 type Values = Vec<(&'static str, Datum)>;
 
@@ -24,6 +27,7 @@ pub async fn rows_of(table: &VirtualTable, ctx: &StatementContext) -> Option<Res
     let rows = match table.name {
         "pg_stat_activity" => pg_stat_activity,
         "pg_stat_ssl" => pg_stat_ssl,
+        "pg_stat_replication" => pg_stat_replication,
         "pg_locks" => pg_locks,
         _ => return None,
     };
@@ -80,9 +84,12 @@ fn details(survey: &Survey, session: &SessionLine) -> Result<Values> {
             .unzip(),
         _ => (Some("Client"), Some("ClientRead")),
     };
+    let kind = match activity.stream {
+        Some(_) => "walsender",
+        None => "client backend",
+    };
     let time = |micros: Option<i64>| micros.map_or(Datum::Null, Datum::TimestampTz);
     let mut values = vec![
-        ("backend_start", Datum::TimestampTz(activity.session_start)),
         ("xact_start", time(activity.transaction_start)),
         ("query_start", time(activity.query_start)),
         ("state_change", Datum::TimestampTz(activity.state_change)),
@@ -94,14 +101,75 @@ fn details(survey: &Survey, session: &SessionLine) -> Result<Values> {
             "query_id",
             session.query_id.map_or(Datum::Null, Datum::Int8),
         ),
-        ("backend_type", text("client backend")),
+        ("backend_type", text(kind)),
     ];
+    values.extend(connection(activity)?);
+    Ok(values)
+}
+
+fn connection(activity: &Activity) -> Result<Values> {
+    let mut values = vec![("backend_start", Datum::TimestampTz(activity.session_start))];
     if let Some(client) = activity.client {
         values.push(("client_addr", address(client)?));
     }
     let port = activity.client.map_or(-1, |client| client.port().into());
     values.push(("client_port", Datum::Int4(port)));
     Ok(values)
+}
+
+/// Positions are times, so a lag is how far the client's position lies behind the one that was sent.
+fn pg_stat_replication(ctx: &StatementContext, survey: &Survey) -> Result<Vec<Row>> {
+    const REPORTED: [(&str, &str); 3] = [
+        ("write_lsn", "write_lag"),
+        ("flush_lsn", "flush_lag"),
+        ("replay_lsn", "replay_lag"),
+    ];
+    let mut out = RowBuilder::new("pg_catalog", "pg_stat_replication")?;
+    let rights = ctx.rights();
+    for session in &survey.sessions {
+        let Some(stream) = &session.activity.stream else {
+            continue;
+        };
+        let mut values = vec![
+            ("pid", Datum::Int4(session.pid)),
+            ("usesysid", oid(session.role)),
+            ("usename", role_name(&ctx.catalog, session.role)),
+            ("application_name", text(&session.application_name)),
+        ];
+        if rights.inherits(session.role) || rights.inherits(READ_ALL_STATS) {
+            values.extend(connection(&session.activity)?);
+        }
+        if rights.inherits(READ_ALL_STATS) {
+            let state = match stream.has_caught_up {
+                true => "streaming",
+                false => "catchup",
+            };
+            values.extend([
+                ("state", text(state)),
+                ("sent_lsn", Lsn(stream.sent).pack()),
+                ("sync_priority", Datum::Int4(0)),
+                ("sync_state", text("async")),
+            ]);
+            values.extend(
+                stream
+                    .reply_micros
+                    .map(|it| ("reply_time", Datum::TimestampTz(it))),
+            );
+            let reported = REPORTED.into_iter().zip(stream.reported);
+            for ((lsn, lag), at) in reported.filter(|(_, at)| *at != 0) {
+                let [sent, reached] =
+                    [stream.sent, at].map(|it| position::passed(Lsn(it)).millis());
+                let behind = Interval {
+                    months: 0,
+                    days: 0,
+                    micros: sent.saturating_sub(reached) as i64 * 1000,
+                };
+                values.extend([(lsn, Lsn(at).pack()), (lag, Datum::Interval(behind))]);
+            }
+        }
+        out.push(&values)?;
+    }
+    Ok(out.rows)
 }
 
 /// As in PostgreSQL, it has no row of a session whose details the user may not see.

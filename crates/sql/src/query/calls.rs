@@ -339,6 +339,7 @@ impl Binder<'_> {
             calls.lock().shares_snapshot |=
                 crate::functions::streams::OF_ALL_SHARDS.contains(&name);
         }
+        self.has_effects |= crate::functions::streams::WITH_EFFECTS.contains(&name);
         let registry = self.planner.registry.clone();
         let types: Vec<SqlType> = arguments.iter().map(|a| a.ty.clone()).collect();
         let overloads =

@@ -227,6 +227,9 @@ impl Binder<'_> {
         if let Some(found) = self.routine_in_from(function, arguments, alias, site)? {
             return Ok(found);
         }
+        if let Some((value, is_set)) = self.variadic_value(function, arguments, site)? {
+            return Ok((vec![(None, value)], is_set));
+        }
         if super::names::object_name(function) == ["phantom", "changes"] {
             return self.built_in_columns("phantom.changes", arguments, alias, site);
         }

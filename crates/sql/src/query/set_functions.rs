@@ -49,6 +49,8 @@ pub(crate) fn is_set_returning(name: &str) -> bool {
                 | "txid_snapshot_xip"
                 | "pg_get_publication_tables"
                 | "phantom.changes"
+                | "pg_logical_slot_get_changes"
+                | "pg_logical_slot_get_binary_changes"
                 | "pg_logical_slot_peek_changes"
                 | "pg_logical_slot_peek_binary_changes"
                 | "pg_show_all_settings"
@@ -89,6 +91,31 @@ pub(crate) fn is_record_function(name: &str) -> bool {
     )
 }
 
+pub(super) fn require_sets(site: &Site<'_>) -> Result<()> {
+    if !site.sets {
+        return Err(Error::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            format!("set-returning functions are not allowed in {}", site.clause),
+        ));
+    }
+    Ok(())
+}
+
+/// A set's array under an Unnest mark.
+pub(super) fn elements(array: Typed) -> Result<Typed> {
+    let element = array
+        .ty
+        .element_type()
+        .ok_or_else(|| Error::internal("a set that is no array"))?;
+    Ok(Typed::new(
+        Expr::Unnest(Unnest {
+            expr: Box::new(super::array_forms::to_unnest(array.expr, &array.ty)),
+            outer: false,
+        }),
+        element,
+    ))
+}
+
 impl Binder<'_> {
     /// A set-returning call in an expression: its array under an Unnest mark.
     pub fn set_returning(
@@ -97,12 +124,7 @@ impl Binder<'_> {
         arguments: Vec<Typed>,
         site: &Site<'_>,
     ) -> Result<Typed> {
-        if !site.sets {
-            return Err(Error::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                format!("set-returning functions are not allowed in {}", site.clause),
-            ));
-        }
+        require_sets(site)?;
         if !columns_of(name).is_empty() {
             let mut fields = Vec::new();
             for column in columns_of(name) {
@@ -112,18 +134,7 @@ impl Binder<'_> {
             }
             return self.anonymous_record(fields);
         }
-        let array = self.set_array(name, arguments)?;
-        let element = array
-            .ty
-            .element_type()
-            .ok_or_else(|| Error::internal("a set that is no array"))?;
-        Ok(Typed::new(
-            Expr::Unnest(Unnest {
-                expr: Box::new(super::array_forms::to_unnest(array.expr, &array.ty)),
-                outer: false,
-            }),
-            element,
-        ))
+        elements(self.set_array(name, arguments)?)
     }
 
     /// The columns of a set-returning function in FROM, each as an array, with the names that they have

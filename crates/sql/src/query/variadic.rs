@@ -5,14 +5,20 @@ use super::binder::{Binder, literal};
 use super::expressions::Site;
 use super::overload::{choose, undefined_function};
 use super::scope::Typed;
+use super::set_functions::{elements, is_set_returning, require_sets};
 use crate::context::StatementContext;
+use crate::functions::sets::set_function;
+use crate::functions::streams::WITH_EFFECTS;
 use crate::functions::{Registry, ScalarFunction};
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr};
 use std::sync::Arc;
 use types::{Datum, Error, Result, SqlState, SqlType};
 
 fn variadic(name: &str) -> Option<&'static ScalarFunction> {
-    let overloads = Registry::built_in().overloads(name);
+    let overloads = match is_set_returning(name) {
+        true => Registry::built_in().overloads(&set_function(name)),
+        false => Registry::built_in().overloads(name),
+    };
     overloads.iter().find(|it| it.variadic)
 }
 
@@ -26,7 +32,20 @@ impl Binder<'_> {
         let ast::FunctionArguments::List(list) = &call.args else {
             return Ok(None);
         };
-        let (first, array) = match &list.args[..] {
+        match self.variadic_value(&call.name, &list.args, site)? {
+            Some((array, true)) => require_sets(site).and(elements(array)).map(Some),
+            found => Ok(found.map(|(value, _)| value)),
+        }
+    }
+
+    /// The same, with a set as its array, and whether it is one.
+    pub(super) fn variadic_value(
+        &mut self,
+        function: &ast::ObjectName,
+        arguments: &[FunctionArg],
+        site: &Site<'_>,
+    ) -> Result<Option<(Typed, bool)>> {
+        let (first, array) = match arguments {
             [
                 first @ ..,
                 FunctionArg::Named {
@@ -52,7 +71,8 @@ impl Binder<'_> {
                 "VARIADIC argument must be an array",
             )
         })?;
-        let name = super::names::function_label(&call.name);
+        let name = super::names::function_label(function);
+        let is_set = is_set_returning(&name);
         let types: Vec<SqlType> = arguments
             .iter()
             .map(|it| it.ty.clone())
@@ -74,18 +94,24 @@ impl Binder<'_> {
             ),
         ]);
         chosen.arguments.push(SqlType::Text);
+        self.has_effects |= WITH_EFFECTS.contains(&chosen.function.name);
         let function = ScalarFunction {
-            name: "variadic",
+            // That a function waits is known by its name.
+            name: match chosen.function.waits() {
+                true => chosen.function.name,
+                false => "variadic",
+            },
             evaluate: spread,
             kernel: None,
             ..chosen.function.clone()
         };
         self.saw_volatility(function.volatility);
         let (arguments, types) = self.arguments(arguments, chosen.arguments)?;
-        Ok(Some(Typed::new(
+        let value = Typed::new(
             FunctionUdf::new(Arc::new(function), types, chosen.returns.clone()).call(arguments),
             chosen.returns,
-        )))
+        );
+        Ok(Some((value, is_set)))
     }
 }
 
@@ -101,5 +127,10 @@ fn spread(ctx: &StatementContext, arguments: &[Datum]) -> Result<Datum> {
         _ => return Ok(Datum::Null),
     };
     let function = variadic(name).filter(|it| !(it.strict && all.iter().any(Datum::is_null)));
-    function.map_or(Ok(Datum::Null), |it| it.call(ctx, &all))
+    match function {
+        // Its answer is kept under the site of this call.
+        Some(it) if it.waits() => (it.evaluate)(ctx, &all),
+        Some(it) => it.call(ctx, &all),
+        None => Ok(Datum::Null),
+    }
 }

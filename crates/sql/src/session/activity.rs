@@ -70,6 +70,9 @@ pub struct Activity {
     pub state_change: i64,
     #[serde(default)]
     pub admission: Option<Wait>,
+    /// While it sends a change stream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stream: Option<Box<crate::streams::Progress>>,
 }
 
 impl Activity {

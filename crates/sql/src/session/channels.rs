@@ -3,6 +3,8 @@
 use super::Session;
 use crate::notify::pending::{Request, channel_name};
 use crate::notify::{Batch, Inbox, lanes};
+use crate::streams::messages;
+use logical::Emitted;
 use std::sync::Arc;
 use syntax::ChannelStatement;
 use txn::kv::Isolation;
@@ -34,7 +36,7 @@ impl Session {
         }
     }
 
-    /// Commits a transaction that has used one of these statements.
+    /// Commits a transaction that has used one of these statements, or has messages for change streams.
     pub(super) async fn commit_with_channels(&mut self) -> Result<()> {
         let before = self.shared.channels.lock().clone();
         let mut after = before.clone();
@@ -43,6 +45,7 @@ impl Session {
             pid: self.pid,
             notifications: Vec::new(),
         };
+        let mut emitted = Vec::new();
         for request in self.shared.channel_requests.take() {
             match request {
                 Request::Listen(channel) if after.contains(&channel) => {}
@@ -50,11 +53,16 @@ impl Session {
                 Request::Unlisten(Some(channel)) => after.retain(|other| *other != channel),
                 Request::Unlisten(None) => after.clear(),
                 Request::Notify(notification) => batch.notifications.push(notification),
+                Request::Emit(message) => emitted.push(message),
             }
         }
         // Before the commit, after which nothing may fail, and whose own notifications are heard.
         let new = after.iter().filter(|channel| !before.contains(channel));
-        let result = match self.listen(new.cloned().collect()).await {
+        let mut ready = self.listen(new.cloned().collect()).await;
+        if ready.is_ok() && !emitted.is_empty() {
+            ready = self.write_messages(&emitted).await;
+        }
+        let result = match ready {
             Ok(()) if batch.notifications.is_empty() => self.commit_writes().await,
             Ok(()) => self.commit_batch(&batch).await,
             Err(error) => Err(error),
@@ -89,6 +97,14 @@ impl Session {
         self.instance.hub.subscribe(inbox, channels).await?;
         self.shared.channels.lock().extend(names);
         Ok(())
+    }
+
+    async fn write_messages(&mut self, emitted: &[Emitted]) -> Result<()> {
+        let (database, pid) = (self.database_oid, self.pid);
+        let txn = &mut self.active_mut()?.txn;
+        // It may have become read-only since.
+        txn.set_read_only(false);
+        messages::write(txn, database, pid, emitted).await
     }
 
     async fn commit_batch(&mut self, batch: &Batch) -> Result<()> {

@@ -142,7 +142,8 @@ impl Session {
         }
         let settings = Arc::clone(&self.expr_settings);
         let style = Arc::clone(self.format_context());
-        let stream = ChangeStream::open(slots, start, style, settings).await?;
+        let session = Arc::clone(&self.shared);
+        let stream = ChangeStream::open(slots, session, start, style, settings).await?;
         Ok(Replicated::Stream(Box::new(stream)))
     }
 }

@@ -14,6 +14,7 @@
 //! - A commit at Sync. The session commits with Execute if the wire layer has seen that Sync is the next message,
 //!   as it is from nearly all drivers; else Execute has answered when the transaction ends.
 //! - CALL and DO once they have committed.
+//! - Statements that have taken changes from a slot, or sent a message that is not transactional.
 //! - COPY FROM once its data has begun to come.
 
 use super::Session;
@@ -23,6 +24,7 @@ use super::transaction::BlockState;
 use crate::response::{Response, TransactionStatus};
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use types::{Datum, Error, Result, SqlState};
 
@@ -70,6 +72,7 @@ impl Session {
         self.begin_statement_clock();
         let alone = self.active.is_none();
         self.routines.has_committed = false;
+        self.shared.is_unrepeatable.store(false, Relaxed);
         let notices = self.notices.len();
         let mut retries = 0;
         loop {
@@ -97,6 +100,7 @@ impl Session {
         error.state == SqlState::SERIALIZATION_FAILURE
             && self.status() == TransactionStatus::Idle
             && !self.routines.has_committed
+            && !self.shared.is_unrepeatable.load(Relaxed)
     }
 
     /// Ends the attempt's transaction. Other portals of a pipeline stay: it is as if nothing had run yet.

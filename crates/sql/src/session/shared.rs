@@ -48,10 +48,12 @@ pub struct SessionShared {
     pub(crate) survey: Mutex<Option<crate::functions::backends::Seen>>,
     /// Those that it listens to.
     pub(super) channels: Mutex<Vec<Arc<str>>>,
-    pub(super) channel_requests: Pending,
+    pub(crate) channel_requests: Pending,
     pub(crate) exported: super::exported::Exported,
     /// It may hold replication slots.
     pub(crate) uses_slots: AtomicBool,
+    /// Its statement has done what no rollback undoes and no second try may do again.
+    pub(crate) is_unrepeatable: AtomicBool,
     /// See [`super::Session::forbid_writes`].
     pub(super) only_reads: AtomicBool,
     pub(crate) own_id: OwnId,
@@ -93,6 +95,7 @@ impl SessionShared {
             survey: Mutex::default(),
             exported: Default::default(),
             uses_slots: AtomicBool::new(false),
+            is_unrepeatable: AtomicBool::new(false),
             only_reads: AtomicBool::new(false),
             own_id: OwnId::default(),
             warnings: Mutex::default(),

@@ -66,6 +66,8 @@ impl Session {
             "created a cursor WITH HOLD"
         } else if self.has_used_temporary()? {
             "operated on temporary objects"
+        } else if self.shared.channel_requests.has_messages() {
+            "called pg_logical_emit_message"
         } else if self.shared.channel_requests.mark() > 0 {
             "executed LISTEN, UNLISTEN, or NOTIFY"
         } else if self.active_mut()?.sagas.is_some() {

@@ -56,8 +56,7 @@ pub(crate) async fn read(
         'events: while let Some(events) = feed.next(upto).await? {
             ctx.pause().await?;
             for event in events {
-                let (Event::Row { at, .. } | Event::Truncate { at, .. } | Event::Passed(at)) =
-                    event;
+                let at = event.at();
                 if std::mem::replace(&mut last, at) < at && answer.rows.len() >= limit {
                     break 'events;
                 }
@@ -106,7 +105,7 @@ struct Answer {
 impl Answer {
     fn add(&mut self, event: Event) -> Result<()> {
         match event {
-            Event::Passed(_) => Ok(()),
+            Event::Passed(_) | Event::Message(..) => Ok(()),
             Event::Truncate { at, sources } => (sources.iter())
                 .try_for_each(|source| self.push(at, source, "truncate", [None, None, None])),
             Event::Row {

@@ -14,8 +14,8 @@
 
 use super::definitions::{Defined, Definitions};
 use super::source::{Selection, Source, Sources};
-use super::view;
 use super::window::{Event, Outline, Stretch, Window};
+use super::{messages, view};
 use crate::catalog::descriptor::{ObjectId, Table};
 use crate::catalog::publications::RowsDigest;
 use crate::catalog::{Catalog, store};
@@ -100,10 +100,12 @@ impl Feed {
         })
     }
 
-    /// The keys of the tables that it follows now.
+    /// The keys that it follows now.
     pub fn spans(&self) -> Vec<Span> {
         let sources = self.sources.values();
-        sources.map(|source| source.codec.whole_span()).collect()
+        let tables = sources.map(|source| source.codec.whole_span());
+        let messages = self.selection.has_messages().then(messages::span);
+        messages.into_iter().chain(tables).collect()
     }
 
     /// The next events; `None` once all commits up to `upto` are told.
@@ -154,8 +156,14 @@ impl Feed {
         if matches!(self.selection, Selection::Table(_)) {
             require_rows(&draft.outline, &self.instance.catalog.current())?;
         }
-        self.read = upto;
-        Window::read(&self.instance, draft.outline, upto).await
+        let after = std::mem::replace(&mut self.read, upto);
+        let mut window = Window::read(&self.instance, draft.outline, upto).await?;
+        if self.selection.has_messages() {
+            window
+                .read_messages(&self.instance, self.database, after)
+                .await?;
+        }
+        Ok(window)
     }
 
     /// Takes in one commit's definitions.
@@ -275,8 +283,10 @@ impl Feed {
                 .catalog
                 .with_ancestors(table)
                 .all(|it| self.catalog.referencing_tables(it.oid).next().is_none());
-        matches!(self.selection, Selection::Publications(_))
-            && (table.streamed.rewritten).is_some_and(|it| it.into == table.data_id)
+        matches!(
+            self.selection,
+            Selection::Publications(_) | Selection::Named(_)
+        ) && (table.streamed.rewritten).is_some_and(|it| it.into == table.data_id)
             && actions.delete
             && actions.insert
             && !can_truncate
@@ -317,7 +327,7 @@ impl Feed {
                     ),
                 )
                 .detail(
-                    "That is sent as a TRUNCATE or as deletions, and then all rows; the publication has neither.",
+                    "That is sent as a TRUNCATE or as deletions, and then all rows; the stream has neither.",
                 )
                 .hint(format!(
                     "Copy the table again, and advance the slot to {}.",

@@ -25,7 +25,9 @@ pub(crate) mod changes;
 mod definitions;
 mod feed;
 mod filter;
-pub(crate) mod peek;
+pub(crate) mod messages;
+pub(crate) mod poll;
+mod relation;
 mod sender;
 pub(crate) mod slots;
 mod source;
@@ -35,8 +37,8 @@ mod window;
 
 pub use feed::Feed;
 pub use logical::Messages;
-pub use sender::ChangeStream;
-pub use source::{Published, Selection, Source};
+pub use sender::{ChangeStream, Progress};
+pub use source::{Named, Published, Selection, Source};
 pub use window::Event;
 
 use crate::catalog::publications::RowsDigest;

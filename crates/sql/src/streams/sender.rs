@@ -4,12 +4,14 @@
 //! reply: `pg_recvlogical` goes on from the position that it last reported, so it writes nothing twice after it has lost its node.
 
 use super::slots::{Slots, require_history};
-use super::{Evaluator, Event, Feed, Selection, present};
+use super::{Event, Feed, Selection, present};
 use crate::context::ExprSettings;
 use crate::query::object_names::CatalogNames;
+use crate::session::shared::SessionShared;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use logical::{Encoder, Feedback, Format, Messages, Plugin, StartReplication, position};
+use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -36,6 +38,21 @@ pub struct ChangeStream {
     /// The commits up to here were given whole.
     sent: Timestamp,
     confirmed: Arc<AtomicU64>,
+    session: Arc<SessionShared>,
+    /// The present when it began.
+    began: Timestamp,
+}
+
+/// What `pg_stat_replication` shows of a stream.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Progress {
+    /// It has sent all that was committed before it began.
+    pub has_caught_up: bool,
+    pub sent: u64,
+    /// The positions that the client has written, flushed and applied; 0 where it has named none.
+    pub reported: [u64; 3],
+    /// When it was last heard, in Unix microseconds.
+    pub reply_micros: Option<i64>,
 }
 
 /// Makes the pieces, and saves the slot's position meanwhile.
@@ -63,6 +80,7 @@ impl ChangeStream {
     /// Takes the slot. The stream begins at its position, or at the client's if that is later.
     pub(crate) async fn open(
         slots: Slots,
+        session: Arc<SessionShared>,
         start: &StartReplication,
         style: Arc<FormatContext>,
         settings: Arc<ExprSettings>,
@@ -80,7 +98,9 @@ impl ChangeStream {
                 return Err(error);
             }
         };
-        Ok(ChangeStream {
+        let stream = ChangeStream {
+            session,
+            began: producer.upto,
             slots,
             slot: slot.name,
             sent: producer.passed,
@@ -89,7 +109,9 @@ impl ChangeStream {
                 let piece = it.next().await;
                 Some((piece, it))
             })),
-        })
+        };
+        stream.show(|_| {});
+        Ok(stream)
     }
 
     /// The next piece, once there are changes. The future may be dropped at any time; an error ends the stream.
@@ -98,6 +120,7 @@ impl ChangeStream {
             let piece = self.pieces.next().await;
             let (mut messages, passed) = piece.expect("the producer never ends")?;
             let has_ended_one = std::mem::replace(&mut self.sent, passed) < passed;
+            self.show(|_| {});
             if messages.bytes() > 0 {
                 messages.keepalive(position::after(passed), self.now_micros(), has_ended_one);
                 return Ok(messages);
@@ -117,14 +140,31 @@ impl ChangeStream {
         let feedback = Feedback::decode(message)?;
         let flushed = position::passed(feedback.flushed).min(self.sent);
         self.confirmed.fetch_max(flushed.0, Ordering::Relaxed);
+        self.show(|progress| {
+            let named = [feedback.written, feedback.flushed, feedback.applied];
+            for (known, named) in progress.reported.iter_mut().zip(named) {
+                *known = named.0.max(*known);
+            }
+            progress.reply_micros = Some(self.now_micros());
+        });
         Ok(feedback.wants_reply)
     }
 
     /// Saves what the client has confirmed, and lets go of the slot.
     pub async fn close(self) {
         drop(self.pieces);
+        self.session.activity.lock().stream = None;
         let confirmed = Timestamp(self.confirmed.load(Ordering::Relaxed));
         release(&self.slots, &self.slot, confirmed).await;
+    }
+
+    /// Brings what other sessions see of it up to date.
+    fn show(&self, change: impl FnOnce(&mut Progress)) {
+        let mut activity = self.session.activity.lock();
+        let progress = activity.stream.get_or_insert_default();
+        progress.has_caught_up = self.began <= self.sent;
+        progress.sent = position::after(self.sent).0;
+        change(progress);
     }
 
     fn now_micros(&self) -> i64 {
@@ -164,8 +204,7 @@ impl Producer {
             instance.env.clock.sleep(IDLE_PAUSE).await;
             now = present(&instance, ReadScope::All).await?;
         }
-        let evaluator = Evaluator::new(&instance, &settings);
-        let (selection, publications) = Selection::of(&format, evaluator);
+        let (selection, publications) = Selection::of(&format, &instance, &settings);
         let now_nanos = instance.env.clock.monotonic_nanos();
         let producer = Producer {
             feed: Feed::open(instance, slots.database, selection, after).await?,
@@ -205,6 +244,7 @@ impl Producer {
             if self.encode()? {
                 return Ok((std::mem::take(&mut self.encoder.messages), self.passed));
             }
+            self.slots.instance.env.spawn.make_way().await;
             // The window has more, if only its end.
             self.events = self.feed.next(self.upto).await?.unwrap_or_default().into();
         }
@@ -213,14 +253,12 @@ impl Producer {
     /// `true`: the piece is complete; else the events are used up.
     fn encode(&mut self) -> Result<bool> {
         while let Some(event) = self.events.pop_front() {
-            let at = match &event {
-                Event::Row { at, .. } | Event::Truncate { at, .. } => *at,
-                Event::Passed(at) => {
-                    self.encoder.commit();
-                    self.passed = *at;
-                    return Ok(true);
-                }
-            };
+            let at = event.at();
+            if matches!(event, Event::Passed(_)) {
+                self.encoder.commit();
+                self.passed = at;
+                return Ok(true);
+            }
             let most_bytes = match at > self.newest && self.encoder.commit() {
                 true => {
                     self.passed = self.newest;

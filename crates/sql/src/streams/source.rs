@@ -1,14 +1,16 @@
 //! Which tables a stream follows, and how it reads their rows.
 
 use super::filter::{Evaluator, Filters, Wishes};
+use super::relation::relation;
 use super::swaps::Constraint;
 use crate::catalog::Catalog;
-use crate::catalog::descriptor::{Column, FIRST_USER_OBJECT_ID, ObjectId, Table};
+use crate::catalog::descriptor::{ObjectId, Table};
 use crate::catalog::publications::{Actions, Member, Publication};
-use crate::ddl::quote_ident;
+use crate::context::ExprSettings;
+use crate::instance::Instance;
 use crate::pg_catalog::relations::schema_name;
 use crate::table_codec::TableCodec;
-use logical::{Format, Relation, UserType};
+use logical::{Format, Relation, wal2json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use txn::history::KeyChange;
@@ -21,6 +23,8 @@ pub enum Selection {
     Publications(Published),
     /// All tables that could be published.
     Database,
+    /// Those of them that the options of `wal2json` name.
+    Named(Named),
     /// One table, with its partitions.
     Table(ObjectId),
 }
@@ -29,6 +33,13 @@ pub enum Selection {
 pub struct Published {
     pub(super) names: Vec<String>,
     pub(super) evaluator: Arc<Evaluator>,
+    has_messages: bool,
+}
+
+#[derive(Clone)]
+pub struct Named {
+    options: Arc<wal2json::Options>,
+    settings: Arc<ExprSettings>,
 }
 
 /// A table with rows, and what is wanted of it.
@@ -103,16 +114,38 @@ impl Source {
 
 impl Selection {
     /// What a plugin sends, and the names of the publications that it needs.
-    pub(super) fn of(format: &Format, evaluator: Evaluator) -> (Selection, Vec<String>) {
+    pub(super) fn of(
+        format: &Format,
+        instance: &Arc<Instance>,
+        settings: &Arc<ExprSettings>,
+    ) -> (Selection, Vec<String>) {
         match format {
-            Format::Pgoutput { publications, .. } => {
+            Format::Pgoutput {
+                publications,
+                messages,
+                ..
+            } => {
                 let published = Published {
                     names: publications.clone(),
-                    evaluator: Arc::new(evaluator),
+                    evaluator: Arc::new(Evaluator::new(instance, settings)),
+                    has_messages: *messages,
                 };
                 (Selection::Publications(published), publications.clone())
             }
             Format::TestDecoding { .. } => (Selection::Database, Vec::new()),
+            Format::Wal2json(options) => {
+                let (options, settings) = (Arc::clone(options), Arc::clone(settings));
+                (Selection::Named(Named { options, settings }), Vec::new())
+            }
+        }
+    }
+
+    /// Whether the messages of `pg_logical_emit_message` belong to it.
+    pub(super) fn has_messages(&self) -> bool {
+        match self {
+            Selection::Publications(published) => published.has_messages,
+            Selection::Database | Selection::Named(_) => true,
+            Selection::Table(_) => false,
         }
     }
 
@@ -123,6 +156,10 @@ impl Selection {
         database: ObjectId,
         before: &Sources,
     ) -> Result<Sources> {
+        let settings = match self {
+            Selection::Named(named) => Some(&*named.settings),
+            _ => None,
+        };
         let mut sources = Sources::new();
         for wanted in self.tables(catalog, database)? {
             let Wanted {
@@ -151,7 +188,7 @@ impl Selection {
                 }
             }
             let source = Source {
-                relation: Arc::new(relation(catalog, shown, columns)),
+                relation: Arc::new(relation(catalog, shown, columns, settings)),
                 positions: leaf.positions_of(shown, columns),
                 codec: TableCodec::new(Arc::clone(leaf))?,
                 constraints,
@@ -174,6 +211,23 @@ impl Selection {
         };
         let names = match self {
             Selection::Database => return Ok(catalog.logged_leaves(database).map(whole).collect()),
+            Selection::Named(Named { options, .. }) => {
+                let actions = Actions {
+                    insert: options.insert,
+                    update: options.update,
+                    delete: options.delete,
+                    truncate: options.truncate,
+                };
+                let leaves = catalog.logged_leaves(database);
+                let named = leaves
+                    .filter(|it| options.has_table(&schema_name(catalog, it.schema), &it.name));
+                return Ok(named
+                    .map(|it| Wanted {
+                        actions,
+                        ..whole(it)
+                    })
+                    .collect());
+            }
             Selection::Table(oid) => {
                 let leaves = catalog.table(*oid).map(|table| catalog.leaves(table));
                 return Ok(leaves.iter().flatten().map(whole).collect());
@@ -235,58 +289,4 @@ fn published(
         actions,
         wishes,
     }))
-}
-
-/// A table without a replica identity is shown as if that were FULL: its old rows are known all the same. So is one whose
-/// identity has a column that is not sent.
-fn relation(catalog: &Catalog, table: &Table, positions: &[usize]) -> Relation {
-    let keys = table.identity_index().map(|(_, keys)| keys);
-    let keys = keys.filter(|keys| keys.iter().all(|key| positions.contains(key)));
-    let columns = positions.iter().map(|position| {
-        let column = &table.columns[*position];
-        logical::Column {
-            name: column.name.clone(),
-            quoted_name: quote_ident(&column.name).to_string(),
-            sql_type: column.sql_type.clone(),
-            type_oid: column.type_oid(),
-            type_name: match column
-                .domain
-                .and_then(|it| Some((catalog.named_type(it.oid)?, it.array)))
-            {
-                Some((domain, false)) => quote_ident(&domain.name).to_string(),
-                Some((domain, true)) => format!("{}[]", quote_ident(&domain.name)),
-                None => column.sql_type.bare_name(),
-            },
-            user_type: user_type(catalog, table.database, column),
-            is_key: keys.as_ref().is_none_or(|keys| keys.contains(position)),
-        }
-    });
-    let schema = schema_name(catalog, table.schema);
-    Relation {
-        oid: table.oid,
-        columns: columns.collect(),
-        identity: keys
-            .as_ref()
-            .map_or(b'f', |_| table.streamed.identity.letter()),
-        quoted_name: format!("{}.{}", quote_ident(&schema), quote_ident(&table.name)),
-        schema: schema.to_string(),
-        name: table.name.clone(),
-    }
-}
-
-/// Of a domain it is the base type, as in PostgreSQL.
-fn user_type(catalog: &Catalog, database: ObjectId, column: &Column) -> Option<UserType> {
-    let sql_type = &column.sql_type;
-    let schema = match sql_type.user_type() {
-        Some(oid) => {
-            let of_rows = || catalog.relation(oid % crate::catalog::row_types::DERIVED_ID_STEP);
-            let named = catalog.named_type(oid).map(|it| it.schema);
-            named.or_else(|| Some(of_rows()?.schema()))
-        }
-        None => (catalog.extension_of_type(database, sql_type.oid())).map(|it| it.schema),
-    };
-    (schema.is_some() || column.type_oid() >= FIRST_USER_OBJECT_ID).then(|| UserType {
-        schema: schema.map_or_else(String::new, |it| schema_name(catalog, it).to_string()),
-        name: sql_type.internal_name(),
-    })
 }

@@ -1,16 +1,17 @@
 //! The changes of the followed tables between two timestamps: read by key, given by time.
 //!
-//! Within one commit, tables are emptied first; then rows are deleted, updated and inserted. So a unique value that went from a
+//! Within one commit, messages come first; then tables are emptied; then rows are deleted, updated and inserted. So a unique value that went from a
 //! deleted row to a new one is free when it is needed. Older tables come first, and last for deletions: mostly they are the
 //! ones that foreign keys refer to.
 
+use super::messages;
 use super::source::Source;
 use super::swaps::Swaps;
 use crate::catalog::descriptor::ObjectId;
 use crate::instance::Instance;
 use crate::table_codec::Access;
 use futures::TryStreamExt;
-use logical::Encoder;
+use logical::{Emitted, Encoder};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use txn::Sorter;
@@ -24,10 +25,11 @@ const REQUEST_SPANS: usize = 4096;
 /// Where the key of a change has its kind.
 const KIND_AT: usize = 8;
 /// Kinds of changes in their order.
-const TRUNCATE: u8 = 0;
-const DELETE: u8 = 1;
-const UPDATE: u8 = 2;
-const INSERT: u8 = 3;
+const MESSAGE: u8 = 0;
+const TRUNCATE: u8 = 1;
+const DELETE: u8 = 2;
+const UPDATE: u8 = 3;
+const INSERT: u8 = 4;
 
 /// What a stream tells.
 pub enum Event {
@@ -42,11 +44,20 @@ pub enum Event {
         at: Timestamp,
         sources: Vec<Arc<Source>>,
     },
+    Message(Timestamp, Emitted),
     /// All commits up to here have been told.
     Passed(Timestamp),
 }
 
 impl Event {
+    pub(super) fn at(&self) -> Timestamp {
+        let (Event::Row { at, .. }
+        | Event::Truncate { at, .. }
+        | Event::Message(at, _)
+        | Event::Passed(at)) = self;
+        *at
+    }
+
     /// The encoder has ended all earlier transactions.
     pub(super) fn encode(self, encoder: &mut Encoder) -> Result<()> {
         match self {
@@ -57,12 +68,13 @@ impl Event {
                 after,
             } => {
                 let [old, new] = source.images(before.as_deref(), after.as_deref())?;
-                encoder.row(at, &source.relation, old.as_deref(), new.as_deref());
+                encoder.row(at, &source.relation, old.as_deref(), new.as_deref())?;
             }
             Event::Truncate { at, sources } => {
                 let relations = sources.iter().map(|it| Arc::clone(&it.relation));
                 encoder.truncate(at, &relations.collect::<Vec<_>>());
             }
+            Event::Message(at, emitted) => encoder.message(at, emitted),
             Event::Passed(_) => {}
         }
         Ok(())
@@ -166,6 +178,36 @@ impl Window {
         Ok(window)
     }
 
+    /// Adds the messages of a database. Their keys have, in the place of a table, whether they are transactional.
+    pub async fn read_messages(
+        &mut self,
+        instance: &Instance,
+        database: ObjectId,
+        after: Timestamp,
+    ) -> Result<()> {
+        let mut request = HistoryRequest::new(vec![messages::span()], after, self.upto);
+        loop {
+            let page = instance.coordinator.shards().history(&request).await?;
+            for change in page.changes {
+                let row = change.after.unwrap_or_default();
+                for record in messages::records(&row, database)? {
+                    self.count += 1;
+                    let (at, count) = (change.at.0.to_be_bytes(), self.count.to_be_bytes());
+                    let rank = u8::from(messages::is_transactional(record));
+                    self.sorted.push(
+                        [&at[..], &[MESSAGE, rank], &count].concat(),
+                        record.to_vec(),
+                    )?;
+                }
+            }
+            let Some(resume) = page.resume else {
+                return Ok(());
+            };
+            request.resume(resume);
+            instance.env.spawn.make_way().await;
+        }
+    }
+
     /// The next changes; `None` at the end.
     pub fn next_page(&mut self) -> Result<Option<Vec<Event>>> {
         let Some(page) = self.sorted.next_page()? else {
@@ -175,6 +217,9 @@ impl Window {
         let page = page.filter(|(key, value)| key[KIND_AT] != UPDATE || !value.is_empty());
         let events = page.map(|(key, value)| {
             let (at, kind) = (timestamp_of(&key), key[KIND_AT]);
+            if kind == MESSAGE {
+                return Event::Message(at, messages::decode(&value));
+            }
             if kind == TRUNCATE {
                 let sources = self.outline.truncates.remove(&at).unwrap_or_default();
                 return Event::Truncate { at, sources };

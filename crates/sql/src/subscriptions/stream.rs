@@ -215,8 +215,11 @@ impl<'a, 'w> Stream<'a, 'w> {
     }
 
     async fn send_position(&mut self) -> Result<()> {
+        let position = Lsn(self.worker.subscription.position);
         let feedback = Feedback {
-            flushed: Lsn(self.worker.subscription.position),
+            written: position,
+            applied: position,
+            flushed: position,
             wants_reply: self.silent_reports > 0,
         };
         let message = feedback.encode(self.worker.now_micros());

@@ -105,8 +105,15 @@ async fn a_slot_has_what_its_snapshot_has_not_whatever_is_defined_meanwhile() {
         assert_eq!(transaction.changes, *changes, "{sql}");
         ends.push(transaction.end);
     }
-    first.confirm(ends[ends.len() - 2]).await;
+    let confirmed = ends[ends.len() - 2];
+    first.confirm(confirmed).await;
+    let senders = format!(
+        "SELECT count(*) FROM pg_stat_replication JOIN pg_replication_slots ON pid = active_pid
+         WHERE state = 'streaming' AND flush_lsn = '{confirmed}' AND sent_lsn > flush_lsn"
+    );
+    until(&client, &senders, 1).await;
     first.stop().await;
+    until(&client, "SELECT count(*) FROM pg_stat_replication", 0).await;
     second.start("s", Lsn(0)).await.expect("a free slot");
     assert_eq!(
         second.next().await.expect("the rest").changes,

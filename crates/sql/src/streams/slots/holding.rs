@@ -159,6 +159,24 @@ impl Slots {
         Ok(Timestamp(moved.ok_or_else(|| missing(name))?.confirmed))
     }
 
+    /// Moves a slot on that is still as [`Slots::find`] gave it; else 55006, so that no two readers get the same changes.
+    pub async fn consume(&self, slot: &Slot, to: Timestamp) -> Result<()> {
+        let moved = Slot {
+            confirmed: to.0,
+            holder: slot.holder.filter(|_| slot.temporary),
+            ..slot.clone()
+        };
+        if self.replace(&slot.name, Some(slot), Some(&moved)).await? {
+            return Ok(());
+        }
+        let message = format!(
+            "replication slot \"{}\" is active for another session",
+            slot.name
+        );
+        Err(Error::new(SqlState::OBJECT_IN_USE, message)
+            .hint("Give each reader a slot of its own."))
+    }
+
     /// Notes what the client of a slot that the session holds has confirmed; 55006 if it is not the holder any more. `releases`: the
     /// stream has ended.
     pub async fn save(&self, name: &str, confirmed: Timestamp, releases: bool) -> Result<()> {
@@ -241,9 +259,9 @@ impl Slots {
         }
     }
 
-    /// Writes a slot's row, in a transaction of its own. `false`: it is neither `old` nor `new`.
+    /// Writes a slot's row, in a transaction of its own. `false`: it was not `old`.
     async fn replace(&self, name: &str, old: Option<&Slot>, new: Option<&Slot>) -> Result<bool> {
-        let attempt = async || -> Result<bool> {
+        let attempt = async |is_first: bool| -> Result<bool> {
             let (key, deadline_nanos) = (slot_key(name), None);
             let policy = WaitPolicy::Wait { deadline_nanos };
             let coordinator = &self.instance.coordinator;
@@ -255,7 +273,7 @@ impl Slots {
             let found = found.as_deref().map(decode).transpose()?;
             if found.as_ref() != old {
                 // An earlier try may have been committed although it failed.
-                return Ok(found.as_ref() == new);
+                return Ok(!is_first && found.as_ref() == new);
             }
             match new {
                 Some(new) => txn.put(key, serde_json::to_vec(new).expect("it is plain data"))?,
@@ -263,14 +281,14 @@ impl Slots {
             }
             txn.commit().await.map(|_| true)
         };
-        for _ in 1..TRIES {
-            match attempt().await {
+        for number in 1..TRIES {
+            match attempt(number == 1).await {
                 Err(error) if error.state.as_str().starts_with("40") => {}
                 done => return done,
             }
             self.instance.env.clock.sleep(PAUSE).await;
         }
-        attempt().await
+        attempt(false).await
     }
 
     fn require_database(&self, slot: &Slot) -> Result<()> {

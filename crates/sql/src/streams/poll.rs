@@ -1,14 +1,17 @@
-//! `pg_logical_slot_peek_changes` and its binary kin: the messages of a slot's plugin as rows. The slot stays where it is.
+//! `pg_logical_slot_get_changes` and its kin: the messages of a slot's plugin as rows.
+//!
+//! The slot is not held meanwhile. It is moved once the answer is complete, and only if nobody else has moved it.
 
 use super::changes::{MAX_BYTES, ROW_BYTES};
-use super::slots::Slots;
-use super::{Evaluator, Event, Feed, Selection, present};
+use super::slots::{Slot, Slots};
+use super::{Event, Feed, Selection, present};
 use crate::context::StatementContext;
 use crate::pg_catalog::value::{array, text};
 use crate::query::casts::format_with_names;
 use bytes::Bytes;
-use logical::{Encoder, Plugin, position};
+use logical::{Encoder, Plugin};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use txn::ReadScope;
 use types::packed::Value;
 use types::packed::lsn::{Lsn, PG_LSN};
@@ -16,13 +19,15 @@ use types::packed::xid::{XID, Xid};
 use types::{CompositeType, Datum, Error, Result, SqlState, SqlType, Timestamp};
 
 /// The arguments of a call.
-pub(crate) struct Peek {
+pub(crate) struct Poll {
     pub slot: String,
     pub upto: Timestamp,
     /// It ends with the transaction that reaches so many rows.
     pub limit: usize,
     pub options: Vec<(String, Option<String>)>,
     pub is_binary: bool,
+    /// The slot is moved behind the answer.
+    pub consumes: bool,
 }
 
 struct Answer {
@@ -47,10 +52,11 @@ pub(crate) fn columns(is_binary: bool) -> CompositeType {
     ])
 }
 
-impl Peek {
+impl Poll {
     /// The rows as an array.
     pub async fn read(self, ctx: StatementContext, slots: Slots) -> Result<Datum> {
-        let (mut feed, mut encoder) = self.open(&ctx, &slots).await?;
+        let slot = slots.find(&self.slot).await?;
+        let (mut feed, mut encoder) = self.open(&ctx, &slots, &slot).await?;
         let upto = self
             .upto
             .min(present(&slots.instance, ReadScope::All).await?);
@@ -65,34 +71,43 @@ impl Peek {
         'events: while let Some(events) = feed.next(upto).await? {
             ctx.pause().await?;
             for event in events {
-                let (Event::Row { at, .. } | Event::Truncate { at, .. } | Event::Passed(at)) =
-                    event;
+                let (at, id) = (event.at(), encoder.transaction_id());
                 if (last < at || matches!(event, Event::Passed(_))) && encoder.commit() {
-                    answer.take(&mut encoder, last)?;
+                    answer.take(&mut encoder, id)?;
                     if answer.rows.len() >= self.limit {
                         break 'events;
                     }
                 }
                 last = at;
                 event.encode(&mut encoder)?;
-                answer.take(&mut encoder, at)?;
+                let id = encoder.transaction_id();
+                answer.take(&mut encoder, id)?;
             }
+        }
+        if self.consumes && slot.confirmed < last.0 {
+            let (_, session) = ctx.effects.session()?;
+            session.is_unrepeatable.store(true, Ordering::Relaxed);
+            slots.consume(&slot, last).await?;
         }
         Ok(array(SqlType::Composite(answer.columns), answer.rows))
     }
 
-    async fn open(&self, ctx: &StatementContext, slots: &Slots) -> Result<(Feed, Encoder)> {
-        let slot = slots.find(&self.slot).await?;
+    async fn open(
+        &self,
+        ctx: &StatementContext,
+        slots: &Slots,
+        slot: &Slot,
+    ) -> Result<(Feed, Encoder)> {
         let plugin = Plugin::named(&slot.plugin)?;
         let format = plugin.format(&self.options)?;
         if plugin == Plugin::Pgoutput && !self.is_binary {
             let message = "logical decoding output plugin \"pgoutput\" produces binary output";
-            return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-                .hint("Use pg_logical_slot_peek_binary_changes."));
+            return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message).hint(
+                "Use pg_logical_slot_get_binary_changes or pg_logical_slot_peek_binary_changes.",
+            ));
         }
         let instance = Arc::clone(&slots.instance);
-        let evaluator = Evaluator::new(&instance, &ctx.settings);
-        let (selection, publications) = Selection::of(&format, evaluator);
+        let (selection, publications) = Selection::of(&format, &instance, &ctx.settings);
         for name in &publications {
             ctx.catalog.publication(slots.database, name)?;
         }
@@ -103,8 +118,8 @@ impl Peek {
 }
 
 impl Answer {
-    /// Takes the encoder's messages, which are of the commit at `at`.
-    fn take(&mut self, encoder: &mut Encoder, at: Timestamp) -> Result<()> {
+    /// Takes the encoder's messages, which are of the transaction with this id.
+    fn take(&mut self, encoder: &mut Encoder, id: u32) -> Result<()> {
         for (own, data) in std::mem::take(&mut encoder.messages).of_plugin() {
             self.bytes += ROW_BYTES + data.len();
             if self.bytes > MAX_BYTES {
@@ -118,10 +133,9 @@ impl Answer {
             }
             let data = match self.is_binary {
                 true => Datum::Bytea(Bytes::copy_from_slice(data)),
-                false => text(&String::from_utf8_lossy(data)),
+                false => text(&String::from_utf8_lossy(data).replace('\0', "\u{fffd}")),
             };
-            let id = Xid(position::transaction_id(at));
-            let values = vec![self.position.pack(), id.pack(), data];
+            let values = vec![self.position.pack(), Xid(id).pack(), data];
             self.rows.push(self.columns.record(values));
         }
         Ok(())
