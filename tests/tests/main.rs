@@ -21,6 +21,7 @@ mod locks;
 mod lulls;
 mod numbers;
 mod outbox;
+mod overlaps;
 mod paths;
 mod pools;
 mod pruning;

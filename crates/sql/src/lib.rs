@@ -27,6 +27,7 @@ mod json_rows;
 mod large_objects;
 pub mod monitor;
 pub mod notify;
+pub mod overlap;
 pub mod peers;
 pub mod pg_catalog;
 pub mod plan_cache;

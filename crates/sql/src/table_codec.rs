@@ -26,7 +26,9 @@ mod lock_names;
 mod regional_locks;
 mod regions;
 
-use crate::catalog::descriptor::{Index, IndexColumn, IndexKey, ObjectId, PRIMARY_INDEX_ID, Table};
+use crate::catalog::descriptor::{
+    Index, IndexColumn, IndexKey, IndexKind, ObjectId, PRIMARY_INDEX_ID, Table,
+};
 use buckets::{Buckets, Prefix};
 use bytes::Bytes;
 pub use entries::Entries;
@@ -189,9 +191,14 @@ impl TableCodec {
                     .stored_includes()
                     .iter()
                     .map(|at| key_column(&table, *at));
+                let is_sorted = |column: &&IndexColumn| {
+                    index.kind != IndexKind::Extents
+                        || !crate::overlap::has_extent(column.sql_type(&table))
+                };
                 index
                     .columns
                     .iter()
+                    .take_while(is_sorted)
                     .map(index_column)
                     .chain(included)
                     .collect()
@@ -241,7 +248,7 @@ impl TableCodec {
             .chain(whole.map(|(number, _)| Access::Secondary(number)))
     }
 
-    /// The key columns of an access path. A table without primary key has none for its rows.
+    /// The key columns of an access path. A table without primary key has none for its rows; an index of extents has those before the extent.
     pub fn key_columns(&self, access: Access) -> &[KeyColumn] {
         match access {
             Access::Primary => &self.primary,

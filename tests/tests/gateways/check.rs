@@ -96,9 +96,8 @@ fn expected(
             IndexKey::Column(position) => row[position].clone(),
             IndexKey::Expression(..) => panic!("not made in these tests"),
         });
-        let entry = codec.index_key(number, &Vec::from_iter(values.chain(included)), key);
-        let suffix = Value::copy_from_slice(codec.row_suffix(key));
-        entries.insert(Key::from(entry.key), suffix);
+        let own = codec.index_entries(number, &Vec::from_iter(values.chain(included)), key);
+        entries.extend(own.expect("values of the index's types"));
     }
     entries
 }

@@ -65,3 +65,28 @@ async fn newer_definitions_wait_for_the_end_of_the_upgrade() {
     }
     world.end().await;
 }
+
+#[tokio::test]
+async fn an_index_of_ranges_is_only_recorded_until_it_is_rebuilt_after_the_upgrade() {
+    let world = World::new().await;
+    let cluster = Arc::new(Cluster(Mutex::new(Release::V0_1)));
+    assert!(world.gateways[0].cluster.set(cluster.clone()).is_ok());
+    let mut client = world.client(0).await;
+    client.ok("CREATE TABLE t (r int4range); CREATE INDEX ON t USING gist (r); INSERT INTO t VALUES ('[1,5)')").await;
+    let query = "SELECT count(*) FROM t WHERE r @> 3";
+    for (version, statement, is_used) in [
+        (Release::V0_1, "REINDEX TABLE t", false),
+        (Release::V0_2, "ANALYZE t", false),
+        (Release::V0_2, "REINDEX TABLE t", true),
+    ] {
+        *cluster.0.lock() = version;
+        client.ok(statement).await;
+        let plan = client
+            .ok("EXPLAIN DELETE FROM t WHERE r @> 3")
+            .await
+            .concat();
+        assert_eq!(plan.contains("t_r_idx"), is_used, "{plan}");
+        assert_eq!(client.ok(query).await, ["1"]);
+    }
+    world.end().await;
+}

@@ -236,7 +236,9 @@ fn at_rest(table: &mut Table, notes: &mut Vec<String>) {
                 return true;
             }
             // This is also how REINDEX has an old one. It stays as after a failed build, without the entries that it had so far.
-            let stays = index.kind == IndexKind::Inverted && table.next_index_id < u16::MAX;
+            let may_be_old = index.kind == IndexKind::Inverted
+                || crate::overlap::is_method(&index.method) && index.exclusion().is_none();
+            let stays = may_be_old && table.next_index_id < u16::MAX;
             if stays {
                 (index.id, index.ready) = (table.next_index_id, false);
                 table.next_index_id += 1;

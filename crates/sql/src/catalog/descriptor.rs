@@ -358,6 +358,8 @@ pub enum IndexKind {
     Covering,
     /// One for each term of its values: see [`crate::inverted`].
     Inverted,
+    /// One, under the values of its first columns and the extent of the next: see [`crate::overlap`].
+    Extents,
     /// One, in the list of the vectors that are near its own.
     Vector(crate::vectors::VectorIndex),
 }
@@ -386,6 +388,15 @@ pub struct IndexColumn {
     pub key: IndexKey,
     pub descending: bool,
     pub nulls_first: bool,
+}
+
+impl IndexColumn {
+    pub fn sql_type<'t>(&'t self, table: &'t Table) -> &'t SqlType {
+        match &self.key {
+            IndexKey::Column(position) => &table.columns[*position].sql_type,
+            IndexKey::Expression(_, sql_type) => sql_type,
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

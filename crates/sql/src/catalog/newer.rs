@@ -1,6 +1,6 @@
 //! Definitions that the previous release would not understand, and that therefore wait for the cluster version.
 
-use super::descriptor::Descriptor;
+use super::descriptor::{Descriptor, IndexKind};
 use super::polymorphic::{Shape, shape_of};
 use super::publications::Member;
 use super::routines::pseudo;
@@ -28,6 +28,11 @@ impl Descriptor {
             }
             Descriptor::Table(table) if table.deferrable_key().is_some() => {
                 Some("a DEFERRABLE primary key")
+            }
+            Descriptor::Table(table)
+                if table.indexes.iter().any(|it| it.kind == IndexKind::Extents) =>
+            {
+                Some("an index of ranges or shapes")
             }
             Descriptor::Role(role) if !role.system_settings.is_empty() => Some("ALTER SYSTEM"),
             Descriptor::View(view) if !view.rules.is_empty() => Some("a rule"),

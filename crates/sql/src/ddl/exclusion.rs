@@ -38,10 +38,7 @@ pub(super) async fn add(
     let columns = index_columns(d, &shared, &create.columns)?;
     let mut tuning = method.tuning(d, create, table, &columns)?;
     for (at, (column, operator)) in columns.iter().zip(&clause.operators).enumerate() {
-        let sql_type = match &column.key {
-            IndexKey::Column(position) => &table.columns[*position].sql_type,
-            IndexKey::Expression(_, sql_type) => sql_type,
-        };
+        let sql_type = column.sql_type(table);
         check_operator(d, &method.name, tuning.classes.get(&at), sql_type, operator)?;
     }
     let predicate = create

@@ -97,15 +97,25 @@ pub(super) async fn create_index(
         include,
         comment: None,
     };
+    let mut is_put_off = false;
     if let Some(kind) = super::index_method::kind_of(&table, &index) {
-        (index.kind, index.ready) = (kind, true);
+        is_put_off = super::index_method::awaits_upgrade(d, &kind).await?;
+        if !is_put_off {
+            (index.kind, index.ready) = (kind, true);
+        }
     }
     if super::vector_index::is_method(&index.method)
         && let Some(kind) = super::vector_index::kind(&table, &mut index)?
     {
         (index.kind, index.ready) = (kind, true);
     }
-    method.announce(d, &index);
+    match is_put_off {
+        true => d.notice(format!(
+            "index \"{}\" is recorded: REINDEX builds it once the upgrade is finalized",
+            index.name
+        )),
+        false => method.announce(d, &index),
+    }
     let has_entries = index.ready;
     changed.indexes.push(index);
     if !has_entries {
@@ -156,6 +166,9 @@ pub async fn complete_indexes(
         let Some(kind) = rebuilt_as(&table, index).filter(|_| is_wanted) else {
             continue;
         };
+        if super::index_method::awaits_upgrade(d, &kind).await? {
+            continue;
+        }
         // What a failed build has left waits for deletion already.
         if index.ready {
             rows::delete_index_entries(d, &table, index).await?;

@@ -1,17 +1,18 @@
 //! Access methods and operator classes of CREATE INDEX.
 //!
-//! An ordered index serves for `btree` and `hash`, an inverted one for `gin` and for `gist` where values have terms. Any other index is a definition
-//! without entries: it is shown and dumped, writers and queries pass it by, and a notice says so. No such index can be unique, so
-//! only speed depends on it.
+//! An ordered index serves for `btree` and `hash`, an inverted one for `gin` and for `gist` where values have terms. Else `gist`, `spgist`
+//! and `brin` make an index of extents or an ordered one ([`crate::overlap`]). Any other index is a definition without entries: it is shown
+//! and dumped, writers and queries pass it by, and a notice says so. No such index can be unique, so only speed depends on it.
 
 use super::DdlContext;
 use super::names::ident;
-use crate::catalog::descriptor::{Index, IndexColumn, IndexKey, IndexKind, IndexTuning, Table};
+use crate::catalog::descriptor::{Index, IndexColumn, IndexKind, IndexTuning, Table};
 use crate::inverted::Class;
+use crate::overlap;
 use crate::pg_catalog::operator_classes;
 use crate::query::names::object_name;
 use sqlparser::ast::{self, Expr, IndexType};
-use types::{Error, Result, SqlState, SqlType};
+use types::{Error, Release, Result, SqlState, SqlType};
 
 pub(super) struct Method {
     pub name: String,
@@ -62,6 +63,7 @@ impl Method {
     pub fn announce(&self, d: &mut DdlContext<'_>, index: &Index) {
         let instead = match self.name.as_str() {
             "hash" => "is built as a btree index",
+            "brin" if index.ready => "is built with an entry for each row",
             _ if index.ready => return,
             _ => "is recorded, and queries do not use it",
         };
@@ -90,7 +92,7 @@ impl Method {
             ..IndexTuning::default()
         };
         for (at, (given, column)) in create.columns.iter().zip(columns).enumerate() {
-            let sql_type = type_of(table, column);
+            let sql_type = column.sql_type(table);
             if let Some(class) = &given.operator_class
                 && let Some(class) = self.class(d, class, sql_type)?
             {
@@ -111,7 +113,7 @@ impl Method {
             oid,
         };
         for (at, column) in index.columns.iter().enumerate() {
-            method.check_key(d, index.tuning.classes.get(&at), type_of(table, column))?;
+            method.check_key(d, index.tuning.classes.get(&at), column.sql_type(table))?;
         }
         Ok(())
     }
@@ -216,6 +218,14 @@ pub(crate) fn kind_of(table: &Table, index: &Index) -> Option<IndexKind> {
     if Class::of_columns(table, index).iter().any(Option::is_some) {
         return Some(IndexKind::Inverted);
     }
+    if overlap::is_method(&index.method) {
+        let mut types = index.columns.iter().map(|it| it.sql_type(table));
+        let is_plain = |it: &SqlType| it.is_orderable() && it.category() != 'A';
+        return match types.find(|it| overlap::has_extent(it) || !is_plain(it)) {
+            Some(first) => overlap::has_extent(first).then_some(IndexKind::Extents),
+            None => Some(IndexKind::Ordered),
+        };
+    }
     // The key of a unique entry can have nothing but what is to be unique.
     let is_unique = index.unique || index.constraint_oid.is_some();
     is_ordered(&index.method).then_some(match is_unique || index.include.is_empty() {
@@ -224,11 +234,15 @@ pub(crate) fn kind_of(table: &Table, index: &Index) -> Option<IndexKind> {
     })
 }
 
-fn type_of<'t>(table: &'t Table, column: &'t IndexColumn) -> &'t SqlType {
-    match &column.key {
-        IndexKey::Column(position) => &table.columns[*position].sql_type,
-        IndexKey::Expression(_, sql_type) => sql_type,
+/// Whether an index of this kind has to stay without entries for now: nodes of release 0.1 may run, which could not read its definition.
+pub(super) async fn awaits_upgrade(d: &DdlContext<'_>, kind: &IndexKind) -> Result<bool> {
+    if *kind == IndexKind::Extents
+        && let Ok((instance, _)) = d.statement.effects.session()
+        && let Some(cluster) = instance.cluster.get()
+    {
+        return Ok(cluster.cluster_version().await? < Release::V0_2);
     }
+    Ok(false)
 }
 
 fn is_ordered(method: &str) -> bool {

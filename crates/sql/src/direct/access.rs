@@ -13,6 +13,7 @@ use super::partitions::{Leaves, Partitions};
 use super::scalar::Scalar;
 use crate::context::StatementContext;
 use crate::inverted::Lookup;
+use crate::overlap::{Probe, Walk};
 use crate::table_codec::{Access, Spans, TableCodec};
 use std::borrow::Cow;
 use std::ops::Bound;
@@ -68,6 +69,8 @@ pub struct AccessPath {
     pub codec: Arc<TableCodec>,
     pub access: Access,
     pub locator: Locator,
+    /// By which entries within the locator's bounds are skipped. Its condition is still to be tested.
+    pub probe: Option<Arc<Probe>>,
     pub reverse: bool,
     /// Rows come in the path's order also where they lie in several buckets.
     pub merged: bool,
@@ -123,6 +126,7 @@ impl AccessPath {
                 lower: Vec::new(),
                 upper: Vec::new(),
             },
+            probe: None,
             reverse: false,
             merged: false,
             residual: condition.clone(),
@@ -149,6 +153,7 @@ impl AccessPath {
             codec: codec.clone(),
             access,
             locator: found.locator,
+            probe: None,
             reverse: found.reverse,
             merged: found.merged,
             residual: without(terms, &found.used),
@@ -177,6 +182,7 @@ impl AccessPath {
             Some(residual) if residual.has_long_list() => Cow::Owned(AccessPath {
                 codec: self.codec.clone(),
                 locator: self.locator.clone(),
+                probe: self.probe.clone(),
                 residual: Some(residual.with_sets(params, ctx)),
                 condition: self.condition.clone(),
                 others: Vec::new(),
@@ -207,6 +213,7 @@ impl AccessPath {
     /// The bounds keep the number of rows down: a key, or both ends of a range.
     pub fn is_narrow(&self) -> bool {
         match &self.locator {
+            _ if self.probe.is_some() => true,
             Locator::Points { .. } | Locator::Search(_) => true,
             Locator::Range {
                 equal,
@@ -218,6 +225,7 @@ impl AccessPath {
 
     pub fn is_bounded(&self) -> bool {
         match &self.locator {
+            _ if self.probe.is_some() => true,
             Locator::Points { .. } | Locator::Search(_) => true,
             Locator::Range {
                 equal,
@@ -234,7 +242,7 @@ impl AccessPath {
             return order.is_empty()
                 || by_key && self.codec.buckets() == 0 && self.partitions.is_none();
         }
-        let Locator::Range { equal, .. } = &self.locator else {
+        let (Locator::Range { equal, .. }, None) = (&self.locator, &self.probe) else {
             return order.is_empty();
         };
         let ordered = self.merged || self.codec.buckets_read(self.access, equal.len()) < 2;
@@ -343,7 +351,17 @@ impl AccessPath {
         rows: Option<usize>,
     ) -> Result<Cursor> {
         let leaves = self.leaves(params, ctx);
-        let mut cursor = self.open_all(params, ctx, rows, leaves.as_ref())?;
+        let by_value = leaves.as_ref().filter(|_| self.probe.is_none());
+        let mut cursor = self.open_all(params, ctx, rows, by_value)?;
+        if let Some(probe) = &self.probe {
+            let spans = cursor
+                .take_targets()
+                .into_iter()
+                .flat_map(Target::into_spans);
+            for walk in Walk::through(spans, (&self.codec, probe), params, ctx)? {
+                cursor.push(Target::Walk(Box::new(walk)));
+            }
+        }
         if let Some(leaves) = leaves {
             leaves.spread(&mut cursor, None);
             cursor.refill();

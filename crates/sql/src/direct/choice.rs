@@ -173,7 +173,9 @@ pub(super) fn order_of(
     }
     let fixed = &keys[..equal.min(keys.len())];
     // Entries with equal values lie in the order of their rows.
-    let has_suffix = access != Access::Primary && codec.buckets() == 0;
+    let is_ordered =
+        matches!(access, Access::Secondary(index) if codec.index_descriptor(index).is_ordered());
+    let has_suffix = is_ordered && codec.buckets() == 0;
     let suffix = codec
         .key_columns(Access::Primary)
         .iter()

@@ -4,8 +4,9 @@ use super::merge::Merge;
 use super::partitions::InLeaves;
 use crate::context::ReadView;
 use crate::inverted::{Search, Step};
+use crate::overlap::Walk;
 use crate::table_codec::{Access, Spans, TableCodec};
-use futures::future::try_join_all;
+use futures::future::{poll_immediate, try_join_all};
 use smallvec::smallvec;
 use std::collections::VecDeque;
 use std::iter::once;
@@ -38,6 +39,15 @@ impl Reader<'_> {
         }
     }
 
+    fn has_own_writes(&self, span: &Span) -> bool {
+        match self {
+            Reader::View(view) => view.has_own_writes(span),
+            Reader::Transaction(transaction) => {
+                transaction.overlay().is_some_and(|own| own.touches(span))
+            }
+        }
+    }
+
     async fn scan(&mut self, span: Span, reverse: bool, rows: usize) -> Result<txn::kv::ScanPage> {
         match self {
             Reader::View(view) => view.scan(span, reverse, rows, PAGE_BYTES).await,
@@ -56,6 +66,7 @@ pub(crate) enum Target {
     /// Of several buckets, in the order of what stands behind the bucket.
     Merged(Spans),
     Search(Box<Search>),
+    Walk(Box<Walk>),
 }
 
 impl Target {
@@ -65,7 +76,7 @@ impl Target {
             Target::Merged(spans) => spans,
             Target::Key(key) => smallvec![Span::of_key(&key)],
             Target::OneOf(keys) => keys.iter().map(|key| Span::of_key(key)).collect(),
-            Target::Search(_) => {
+            Target::Search(_) | Target::Walk(_) => {
                 unreachable!("no order is taken from a search of several partitions")
             }
         }
@@ -176,6 +187,7 @@ impl Cursor {
                 let mut spans = spans.into_iter();
                 spans.find(|span| is_inside(&span.start)).map(Target::Span)
             }
+            Target::Walk(walk) => is_inside(&walk.span.start).then_some(Target::Walk(walk)),
             Target::Search(mut search) => {
                 search.keep_within(bucket);
                 Some(Target::Search(search))
@@ -251,6 +263,7 @@ impl Cursor {
                     self.merge = Some(Merge::new(spans, self.reverse, self.page_rows));
                 }
                 Some(Target::Search(search)) => Box::pin(self.search(search, reader)).await?,
+                Some(Target::Walk(walk)) => Box::pin(self.walk(walk, reader)).await?,
                 Some(Target::OneOf(places)) => {
                     self.page = Box::pin(self.get_scattered(places, reader))
                         .await?
@@ -336,6 +349,24 @@ impl Cursor {
         if !is_over {
             self.points.push_front(Target::Search(search));
         }
+        Ok(())
+    }
+
+    /// Goes on with a walk for one page.
+    async fn walk(&mut self, mut walk: Box<Walk>, reader: &mut Reader<'_>) -> Result<()> {
+        crate::cancel::check()?;
+        let Some((span, reverse, rows)) = walk.wanted() else {
+            return Ok(());
+        };
+        let has_own_writes = reader.has_own_writes(&span);
+        let mut answer = std::pin::pin!(reader.scan(span, reverse, rows));
+        let (page, is_far) = match poll_immediate(&mut answer).await {
+            Some(page) => (page?, false),
+            None => (answer.await?, true),
+        };
+        let hits = walk.supply(&page, is_far, has_own_writes)?;
+        self.page = Vec::from_iter(hits.into_iter().cloned()).into_iter();
+        self.points.push_front(Target::Walk(walk));
         Ok(())
     }
 

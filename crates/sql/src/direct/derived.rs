@@ -1,15 +1,16 @@
-//! Access paths that do not follow from the form of a condition alone: by expression indexes, partial indexes, inverted indexes, and the
+//! Access paths that do not follow from the form of a condition alone: by expression indexes, partial indexes, inverted indexes, probes, and the
 //! prefixes of patterns. Whether they may be taken depends on parameters: see [`super::implication`].
 
 use super::access::{AccessPath, Locator, OrderColumn, conjuncts};
 use super::choice::{FIRST_EXPRESSION, Match, matching, plain_column};
 use super::implication::{Judge, bare, is_known};
-use super::prefixes;
 use super::scalar::{LikeKind, Scalar};
+use super::{prefixes, probing};
 use crate::catalog::descriptor::{Index, IndexKey, IndexKind, Table};
 use crate::dml::prepared::{compile_over, parse_expression};
 use crate::functions::comparison::Comparison;
 use crate::inverted::{Class, Condition, Lookup, Operator};
+use crate::overlap;
 use crate::query::Planner;
 use crate::table_codec::{Access, TableCodec};
 use std::sync::Arc;
@@ -39,6 +40,8 @@ pub struct Derived {
     pub used: Vec<usize>,
     /// Those that it has made use of and that are still to be tested.
     pub narrowing: Vec<usize>,
+    /// The one among those that its probe is of.
+    pub probed: Option<usize>,
     /// The order that was wanted, as [`AccessPath::gives_order`] takes it for this index.
     pub order: Vec<OrderColumn>,
 }
@@ -60,6 +63,7 @@ impl Derived {
             },
             used: found.used,
             narrowing: Vec::new(),
+            probed: None,
             order: order.to_vec(),
         }
     }
@@ -72,6 +76,7 @@ impl Definitions {
             let mut keys = index.columns.iter().map(|column| &column.key);
             (index.is_ordered() || index.vector().is_some())
                 && index.predicate.is_none()
+                && !overlap::may_be_probed(table, index)
                 && keys.all(|key| matches!(key, IndexKey::Column(_)))
         };
         let indexes = table.indexes.iter().enumerate();
@@ -198,8 +203,8 @@ impl Definition {
         let mut found = match codec.index_descriptor(self.index).kind {
             IndexKind::Inverted => self.inverted(codec, terms, order, judge)?,
             IndexKind::Vector(_) => return None,
-            IndexKind::Ordered | IndexKind::Covering => {
-                let terms = terms.iter().map(|term| self.by_keys(term, judge)).collect();
+            IndexKind::Ordered | IndexKind::Covering | IndexKind::Extents => {
+                let terms = Vec::from_iter(terms.iter().map(|term| self.by_keys(term, judge)));
                 let whole = || Derived {
                     path: AccessPath {
                         access,
@@ -207,6 +212,7 @@ impl Definition {
                     },
                     used: Vec::new(),
                     narrowing: Vec::new(),
+                    probed: None,
                     order: order.to_vec(),
                 };
                 let mut own = order.to_vec();
@@ -217,7 +223,8 @@ impl Definition {
                         key.column = column;
                     }
                 }
-                let bounded = ordered(codec, access, terms, &own, judge);
+                let bounded = probing::path(codec, self.index, &terms, order)
+                    .or_else(|| ordered(codec, access, terms, &own, judge));
                 bounded.or_else(|| self.predicate.is_some().then(whole))?
             }
         };
@@ -255,7 +262,10 @@ impl Definition {
         let classes = Class::of_columns(codec.table(), codec.index_descriptor(self.index));
         let (mut used, mut conditions) = (Vec::new(), Vec::new());
         for (number, term) in terms.iter().enumerate() {
-            let Some((operand, operator, argument)) = operation(term) else {
+            let Some((operand, (name, is_left), argument)) = operation(term) else {
+                continue;
+            };
+            let Some(operator) = Operator::named(name, is_left) else {
                 continue;
             };
             let mut columns = self.keys.iter().zip(&classes).enumerate();
@@ -294,6 +304,7 @@ impl Definition {
             path,
             used,
             narrowing: Vec::new(),
+            probed: None,
             order: order.to_vec(),
         })
     }
@@ -335,8 +346,9 @@ fn ordered(
     })
 }
 
-/// `operand operator argument`, whichever way round it is written, with an argument that is the same for all rows.
-fn operation(term: &Scalar) -> Option<(&Scalar, Operator, &Scalar)> {
+/// `operand operator argument`, whichever way round it is written, with an argument that is the same for all rows. The operator is the
+/// name of its function, and whether the operand is on its left.
+pub(super) fn operation(term: &Scalar) -> Option<(&Scalar, (&str, bool), &Scalar)> {
     let (name, left, right): (_, &Scalar, &Scalar) = match term {
         Scalar::Call {
             function,
@@ -364,8 +376,8 @@ fn operation(term: &Scalar) -> Option<(&Scalar, Operator, &Scalar)> {
         _ => return None,
     };
     match is_known(right) {
-        true => Some((left, Operator::named(name, true)?, right)),
-        false => is_known(left).then_some((right, Operator::named(name, false)?, left)),
+        true => Some((left, (name, true), right)),
+        false => is_known(left).then_some((right, (name, false), left)),
     }
 }
 

@@ -67,6 +67,12 @@ impl AccessPath {
                 _ => None,
             },
         };
+        let probed = self.probe.as_ref().map(|probe| {
+            let found =
+                known(&probe.argument).and_then(|it| probe.share(&self.codec, statistics, &it));
+            let groups = probe.share_of_groups(&self.codec, statistics);
+            (found.unwrap_or(0.0).max(SEARCHED_SHARE) + groups).min(1.0)
+        });
         shares
             .chain([last])
             .enumerate()
@@ -74,6 +80,7 @@ impl AccessPath {
                 Some(key) if key.column.is_none() => share.unwrap_or(EXPRESSION_SHARE),
                 _ => share.unwrap_or(UNKNOWN_SHARE),
             })
+            .chain(probed)
             .product()
     }
 }

@@ -27,6 +27,7 @@ mod merge;
 pub mod partitions;
 mod physical;
 mod prefixes;
+mod probing;
 pub mod query;
 mod queue;
 pub mod regions;

@@ -244,6 +244,11 @@ impl Iterator for InLeaves {
             Target::OneOf(places) => Target::OneOf(places.iter().map(key).collect()),
             Target::Span(own) => Target::Span(span(own)),
             Target::Merged(spans) => Target::Merged(spans.iter().map(span).collect()),
+            Target::Walk(own) => {
+                let mut walk = own.clone();
+                walk.span = span(&own.span);
+                Target::Walk(walk)
+            }
             Target::Search(search) => Target::Search(Box::new(search.moved(span))),
         })
     }

@@ -2,7 +2,7 @@
 
 use super::query::{Builder, Query};
 use super::{json, jsonpath, trigrams};
-use crate::catalog::descriptor::{Index, IndexKey, Table};
+use crate::catalog::descriptor::{Index, Table};
 use crate::context::StatementContext;
 use types::packed::Value;
 use types::packed::hstore::{HSTORE, Hstore};
@@ -96,10 +96,7 @@ impl Class {
     pub fn of_columns(table: &Table, index: &Index) -> Vec<Option<Class>> {
         let columns = index.columns.iter().enumerate();
         let classes = columns.map(|(at, column)| {
-            let sql_type = match &column.key {
-                IndexKey::Column(position) => &table.columns[*position].sql_type,
-                IndexKey::Expression(_, sql_type) => sql_type,
-            };
+            let sql_type = column.sql_type(table);
             let name = index.tuning.classes.get(&at);
             Class::of(&index.method, name.map(String::as_str), sql_type)
         });

@@ -19,6 +19,8 @@ pub const KEEP: f64 = 0.15;
 pub const PASS: f64 = 0.05;
 /// Testing a document, an array or a text for what an inverted index would know.
 pub const SEARCH_TEST: f64 = 1.0;
+/// The same for a range, a network, a path or a shape.
+pub const PROBE_TEST: f64 = 0.2;
 /// A call of a routine that only computes.
 pub const ROUTINE: f64 = 2.0;
 /// Making a row of a system catalog.

@@ -20,6 +20,10 @@ impl TableCodec {
                 let key = self.index_key(index, values, row_key).key;
                 vec![(key.into(), Value::copy_from_slice(self.row_suffix(row_key)))]
             }
+            IndexKind::Extents => {
+                let key = crate::overlap::entry_key(self, index, values, row_key)?;
+                vec![(key.into(), Value::copy_from_slice(self.row_suffix(row_key)))]
+            }
             IndexKind::Inverted => crate::inverted::entries(self, index, values, row_key)?,
             IndexKind::Vector(vectors) => {
                 let (list, code) = vectors.entry(&values[0]);

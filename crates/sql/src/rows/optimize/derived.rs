@@ -12,6 +12,8 @@ pub(super) struct Candidate {
     pub path: AccessPath,
     /// The numbers of the conditions that it stands for.
     pub used: Vec<usize>,
+    /// That of its probe, which is still to be tested.
+    pub probed: Option<usize>,
     /// The share of the table's rows that it reads, where those do not tell.
     pub read: Option<f64>,
     pub is_ordered: bool,
@@ -25,6 +27,7 @@ impl Planner<'_> {
         conditions: &[Arc<Value>],
         terms: &[Scalar],
         order: Order<'_>,
+        loops: f64,
     ) -> Vec<Candidate> {
         let Kind::Table {
             codec,
@@ -38,6 +41,8 @@ impl Planner<'_> {
         };
         let (params, ctx) = (self.params, self.ctx);
         let found = definitions.paths(codec, terms, order, &mut self.judge());
+        let joins = |it: &Value| it.reads.iter().any(|slot| !relation.slots.contains(slot));
+        let hashes = |it: &Arc<Value>| joins(it) && it.sides(&relation.slots).is_some();
         let mut candidates = Vec::with_capacity(found.len());
         for mut found in found {
             let numbers = found.used.iter().chain(&found.narrowing);
@@ -48,14 +53,22 @@ impl Planner<'_> {
                 .iter()
                 .map(|it| match (&found.path.locator, &it.scalar) {
                     (Locator::Search(_), Scalar::Call { .. }) => cost::SEARCH_TEST + it.work,
+                    (_, Scalar::Call { .. }) if found.probed.is_some() => {
+                        cost::PROBE_TEST + it.work
+                    }
                     _ => it.work,
                 });
+            // In a join without an equality, DataFusion tests each pair of rows.
+            let times = match found.probed {
+                Some(at) if joins(&conditions[at]) && !conditions.iter().any(hashes) => loops,
+                _ => 1.0,
+            };
             let tests = self
                 .made
                 .batch_tests
                 .entry(relation.slots.start)
                 .or_default();
-            *tests = tests.max(spared.sum());
+            *tests = tests.max(times.max(1.0) * spared.sum::<f64>());
             // This executor does not merge buckets.
             found.path.merged = false;
             let bounds: Conditions = found
@@ -69,6 +82,7 @@ impl Planner<'_> {
                 is_ordered: found.path.gives_order(&found.order),
                 path: found.path,
                 used: found.used,
+                probed: found.probed,
                 read: Some(share),
             });
         }

@@ -46,6 +46,7 @@ impl Planner<'_> {
             is_ordered: path.gives_order(&order),
             path,
             used,
+            probed: None,
             read: None,
         };
         let pruned = |bounds: &[Arc<Value>]| {
@@ -76,7 +77,8 @@ impl Planner<'_> {
             })
             .collect();
         if !paths.iter().any(|it| is_single(&it.path)) {
-            paths.extend(self.derived_paths(relation, conditions, &terms, (&order, &sorted)));
+            let order = (&order[..], &sorted[..]);
+            paths.extend(self.derived_paths(relation, conditions, &terms, order, demand.loops));
         }
         let least = paths.iter().filter_map(|it| it.read).reduce(f64::min);
         let mut nodes = Vec::new();
@@ -100,13 +102,19 @@ impl Planner<'_> {
         self.made.batch_rows.entry(own.start).or_insert(all);
         paths.retain(|it| it.is_ordered || is_single(&it.path));
         for Candidate {
-            path, used, read, ..
+            path,
+            used,
+            probed,
+            read,
+            ..
         } in paths
         {
-            let bounds: Conditions = used.iter().map(|at| Arc::clone(&conditions[*at])).collect();
+            let mut bounds: Conditions =
+                used.iter().map(|at| Arc::clone(&conditions[*at])).collect();
             let (_, rest) = split(conditions, |it| {
                 bounds.iter().any(|bound| std::ptr::eq(&**bound, it))
             });
+            bounds.extend(probed.map(|at| Arc::clone(&conditions[at])));
 
             let mut estimate = self.reading(
                 &path,

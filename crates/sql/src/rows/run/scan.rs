@@ -6,6 +6,7 @@ use crate::direct::access::List;
 use crate::direct::cursor::Target;
 use crate::direct::store;
 use crate::monitor::Use;
+use crate::overlap::Walk;
 use crate::rows::cost;
 use crate::rows::plan::{Node, Scan};
 use crate::rows::value::Slot;
@@ -37,6 +38,7 @@ impl<'e> Execution<'e> {
                 Target::OneOf(places) => self.one_of(node, scan, places, consumer),
                 Target::Span(span) => self.span(node, scan, span, consumer),
                 Target::Search(search) => self.search_terms(node, scan, *search, consumer),
+                Target::Walk(walk) => self.walk(node, scan, *walk, consumer),
                 Target::Merged(_) => unreachable!("no path of this executor merges buckets"),
             })
     }
@@ -154,6 +156,26 @@ impl<'e> Execution<'e> {
             }
             seen += page.rows.len();
             next = next_page(name, &page);
+        }
+        Ok(())
+    }
+
+    /// A page that is waited for counts as empty, and ends the walk for this attempt.
+    fn walk(
+        &mut self,
+        node: &Node,
+        scan: &Scan,
+        mut walk: Walk,
+        consumer: Consumer<'_, 'e>,
+    ) -> Flow {
+        while let Some(name) = walk.wanted() {
+            let page = self.reads.page(&self.ctx.view, &name)?;
+            let has_own_writes = self.ctx.view.has_own_writes(&name.0);
+            let hits = walk.supply(&page, self.reads.is_far(&name), has_own_writes)?;
+            self.spend(cost::SEEK + (page.rows.len() - hits.len()) as f64 * cost::ENTRY)?;
+            for (key, value, _) in hits {
+                self.entry(node, scan, key, value, consumer)?;
+            }
         }
         Ok(())
     }
