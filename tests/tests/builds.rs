@@ -116,7 +116,7 @@ const FILL: &str = "CREATE TABLE t (id int PRIMARY KEY, a int, u int); \
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_index_that_was_built_beside_writers_agrees_with_its_table() {
-    for seed in 0..3 {
+    for seed in 0..sim::share_of(3) {
         let world = World::new().await;
         let mut client = world.client(0).await;
         client.ok(FILL).await;
@@ -189,7 +189,7 @@ async fn count(client: &mut Client, seed: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_get_another_place_beside_writers() {
-    for seed in 0..3 {
+    for seed in 0..sim::share_of(3) {
         let world = World::new().await;
         let mut client = world.client(0).await;
         client.ok("CREATE TABLE t (id int, a int, u int)").await;

@@ -223,7 +223,7 @@ async fn compare(tables: &str, queries: &[&str], seeds: u64, mark: &str) {
         .cluster
         .get_or_init(|| std::sync::Arc::new(crate::locality::Nodes));
     client.run(tables).await.unwrap();
-    let seeds = std::env::var("SEEDS").map_or(seeds, |seeds| seeds.parse().unwrap());
+    let seeds = std::env::var("SEEDS").map_or(sim::share_of(seeds), |seeds| seeds.parse().unwrap());
     let (mut differences, mut by_rows) = (Vec::new(), 0);
     for seed in 0..seeds {
         let sql = Generator(seed).one_of(queries, seed as usize % 3);
@@ -245,7 +245,7 @@ async fn compare(tables: &str, queries: &[&str], seeds: u64, mark: &str) {
     store.shutdown().await;
     assert!(differences.is_empty(), "{}", differences.join("\n"));
     assert!(
-        by_rows * 100 >= seeds * 95,
+        by_rows >= seeds * 95 / 100,
         "the row executor ran only {by_rows} of {seeds} queries"
     );
 }

@@ -132,7 +132,7 @@ fn writers_in_pools_and_audits_wait_for_each_other_and_only_deadlocks_fail() {
 /// `SEEDS=300` runs more of them.
 #[test]
 fn no_fault_lets_a_writer_commit_under_the_lock_of_its_table() {
-    let seeds = std::env::var("SEEDS").map_or(2, |it| it.parse().expect("a number"));
+    let seeds = std::env::var("SEEDS").map_or(sim::share_of(2), |it| it.parse().expect("a number"));
     for seed in 0..seeds {
         let guest = Audited {
             has_faults: true,

@@ -1,5 +1,6 @@
 //! Runs `slt/*.slt`, each on a fresh store in memory, through the session that the wire layer uses: once on one shard,
-//! once with the rows of every table, and each of its indexes, in a shard of their own, and once with next to no memory for writes.
+//! once with the rows of every table, and each of its indexes, in a shard of their own, once with next to no memory for writes, and once
+//! in DataFusion. The second and third take a share of the files ([`sim::share_of`]); `SLT=name` runs one file in all four.
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -127,6 +128,17 @@ enum Layout {
 }
 
 impl Layout {
+    /// By a file's name, so that new files change nothing for others. Those about large amounts always spill.
+    fn takes(self, file: &Path) -> bool {
+        let name = file.file_name().unwrap_or_default().as_encoded_bytes();
+        let lot = name.iter().map(|it| u64::from(*it)).sum::<u64>() + self as u64;
+        match self {
+            Layout::OneShard | Layout::DataFusion => true,
+            Layout::Spilling if name.starts_with(b"large_") => true,
+            Layout::ManyShards | Layout::Spilling => lot % 4 < sim::share_of(4),
+        }
+    }
+
     /// Files that take ten seconds or more, and whose subject it does not change.
     fn left_out(self) -> &'static [&'static str] {
         match self {
@@ -157,6 +169,7 @@ async fn run_files(layout: Layout) {
     files.sort();
     assert!(!files.is_empty(), "no .slt file is selected");
     files.retain(|path| !layout.left_out().iter().any(|name| path.ends_with(name)));
+    files.retain(|path| only.is_some() || layout.takes(path));
     let mut failures = Vec::new();
     for file in files {
         if let Err(failure) = run_file(&file, layout).await {

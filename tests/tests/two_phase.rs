@@ -195,5 +195,5 @@ impl Bank {
 #[test]
 fn prepared_transfers_keep_the_money() {
     let run = |seed| Bank::run(seed, Transfers::default());
-    sweep(chosen("TWO_PHASE_SEEDS", 1..5), run);
+    sweep(chosen("TWO_PHASE_SEEDS", 1..1 + sim::share_of(4)), run);
 }

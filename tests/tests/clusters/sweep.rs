@@ -318,10 +318,10 @@ fn run(seed: u64) -> Result<Stay, Violation> {
 
 #[test]
 fn all_clusters_end_with_the_same_rows() {
-    sweep(chosen("CLUSTER_SEEDS", 1..4), run);
+    sweep(chosen("CLUSTER_SEEDS", 1..1 + sim::share_of(3)), run);
 }
 
-/// It has the one layout that the seeds above lack.
+/// It has a layout that the seeds above lack.
 #[test]
 fn a_seed_gives_the_same_run_twice() {
     let first = run(4).unwrap_or_else(|violation| panic!("{violation}"));

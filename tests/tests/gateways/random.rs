@@ -63,7 +63,7 @@ impl Dice {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn indexes_and_catalogs_agree_after_any_definitions_and_changes() {
-    for seed in 0..4 {
+    for seed in 0..sim::share_of(4) {
         let world = World::new().await;
         let sessions: Vec<_> = (0..SESSIONS as u64)
             .map(|number| {

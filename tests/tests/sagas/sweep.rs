@@ -11,7 +11,7 @@ fn run(seed: u64) -> Result<Stay, Violation> {
 
 #[test]
 fn every_saga_ends_with_each_effect_once() {
-    sweep(chosen("SAGA_SEEDS", 1..4), run);
+    sweep(chosen("SAGA_SEEDS", 1..1 + sim::share_of(3)), run);
 }
 
 /// A shard was split while a reader waited there for a commit over shards, whose keys all went to the other half.

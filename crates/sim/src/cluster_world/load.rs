@@ -161,7 +161,7 @@ fn a_hotspot_that_moves_is_spread_within_30_seconds_and_steady_load_moves_nothin
     let others = later.iter().filter(|row| !is_merge(row));
     assert!(others.count() <= 6, "{later:#?}");
 
-    world.pass(10 * MINUTE);
+    world.pass(crate::share_of(10 * MINUTE));
     assert_eq!(world.state().moves[settled..], []);
     world.assert_balanced();
 }

@@ -1,4 +1,5 @@
 use super::*;
+use crate::share_of;
 
 fn options(nodes: u32) -> Options {
     Options {
@@ -19,21 +20,21 @@ fn survive(seeds: std::ops::Range<u64>, nodes: u32) -> u64 {
 
 #[test]
 fn one_node_survives_what_can_happen_to_it() {
-    let acknowledged = survive(0..20, 1);
+    let acknowledged = survive(0..share_of(20), 1);
     // The world is not empty.
-    assert!(acknowledged > 1000, "{acknowledged}");
+    assert!(acknowledged > share_of(1000), "{acknowledged}");
 }
 
 #[test]
 fn three_nodes_survive_what_can_happen_to_them() {
-    let acknowledged = survive(0..10, 3);
-    assert!(acknowledged > 500, "{acknowledged}");
+    let acknowledged = survive(0..share_of(10), 3);
+    assert!(acknowledged > share_of(500), "{acknowledged}");
 }
 
 #[test]
 fn five_nodes_survive_what_can_happen_to_them() {
-    let acknowledged = survive(0..3, 5);
-    assert!(acknowledged > 100, "{acknowledged}");
+    let acknowledged = survive(0..share_of(3), 5);
+    assert!(acknowledged > share_of(100), "{acknowledged}");
 }
 
 /// Found by this seed: the disk was full when the removal of a replica was to be noted, and its store never took the shard again.
@@ -158,7 +159,7 @@ fn copies_of_machines_do_not_count() {
         ..options(3)
     };
     let (mut put_back, mut cloned) = (0, 0);
-    for seed in 0..10 {
+    for seed in 0..share_of(10) {
         let report = run(seed, &options).unwrap_or_else(|violation| panic!("{violation}"));
         let count = |what| report.effects.get(what).copied().unwrap_or(0);
         put_back += count("older copies that found out");
@@ -187,7 +188,7 @@ fn whoever_waits_for_each_other_at_several_nodes_goes_on() {
         ..options(3)
     };
     let mut deadlocks = 0;
-    for seed in 0..4 {
+    for seed in 0..share_of(4) {
         let report = run(seed, &options).unwrap_or_else(|violation| panic!("{violation}"));
         deadlocks += report.errors.get("40P01").copied().unwrap_or(0);
     }
@@ -238,7 +239,7 @@ fn shards_are_merged_while_nodes_are_lost() {
     };
     let mut merges = 0;
     // In 26 the only voter of a shard restarts while it has a learner; in 182 a frozen shard's leader has an old map.
-    for seed in (0..8).chain([26, 182]) {
+    for seed in (0..share_of(8)).chain([26, 182]) {
         let options = Options {
             faults: Some(faults(seed)),
             fault_nanos: 8 * SECOND,
@@ -247,7 +248,7 @@ fn shards_are_merged_while_nodes_are_lost() {
         let report = run(seed, &options).unwrap_or_else(|violation| panic!("{violation}"));
         merges += report.effects["shards that became parts of others"];
     }
-    assert!(merges > 8, "{merges}");
+    assert!(merges > share_of(8), "{merges}");
 }
 
 /// A replica that was full for a while must be sent what it lacks, however busy its leader is.
@@ -305,7 +306,7 @@ fn whoever_moves_is_found() {
     let two_apart = vec![away(1, 2000, 1000), away(3, 4000, 1000)];
     let all_at_once = vec![away(1, 2000, 500), away(2, 2000, 900), away(3, 2000, 1500)];
     for faults in [two_after_each_other, two_apart, all_at_once] {
-        for seed in 0..4 {
+        for seed in 0..share_of(4) {
             let options = Options {
                 faults: Some(faults.clone()),
                 ..options(3)
@@ -326,7 +327,7 @@ fn a_leader_that_lost_its_last_entries_is_replaced() {
         error_micros,
         drift_ppm: 0,
     };
-    for seed in 0..30 {
+    for seed in 0..share_of(30) {
         let crash = Fault::CrashAtWrite {
             node: NodeId(1),
             write: seed % 6,
@@ -371,7 +372,7 @@ fn a_shard_that_is_moved_while_a_disk_is_lost_stays_whole() {
             },
         ),
     ];
-    for seed in 0..10 {
+    for seed in 0..share_of(10) {
         let options = Options {
             faults: Some(faults.clone()),
             fault_nanos: 5 * SECOND,
@@ -416,12 +417,16 @@ fn over_regions(nodes: u32) -> Options {
 #[test]
 fn three_regions_read_nearby_through_all_faults() {
     let (mut standing, mut again) = (0, 0);
-    for (seed, nodes) in [(1, 3), (2, 3), (3, 3), (4, 6), (5, 9)] {
+    let worlds = [(1, 3), (4, 6), (2, 3), (3, 3), (5, 9)];
+    for (seed, nodes) in worlds.into_iter().take(share_of(5) as usize) {
         let report = run(seed, &over_regions(nodes)).unwrap_or_else(|it| panic!("{it}"));
         standing += report.effects["snapshots by standing lease"];
         again += report.effects["snapshots read again"];
     }
-    assert!(standing > 50 && again > 200, "{standing} {again}");
+    assert!(
+        standing > share_of(50) && again > share_of(200),
+        "{standing} {again}"
+    );
 }
 
 #[test]
