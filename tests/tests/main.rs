@@ -19,6 +19,7 @@ mod loads;
 mod locality;
 mod locks;
 mod lulls;
+mod migrations;
 mod numbers;
 mod outbox;
 mod overlaps;

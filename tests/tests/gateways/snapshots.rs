@@ -83,6 +83,76 @@ async fn a_transaction_fails_where_a_definition_would_show_it_other_rows() {
     world.end().await;
 }
 
+const BEGIN_DUMP: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ, READ ONLY";
+
+#[tokio::test]
+async fn a_dump_and_its_workers_see_one_catalog_and_hold_no_definition_up() {
+    let world = World::new().await;
+    let (mut leader, mut other) = world.clients().await;
+    let objects = "DROP SCHEMA IF EXISTS s CASCADE; CREATE SCHEMA s; CREATE TYPE s.e AS ENUM ('old'); \
+                   CREATE TABLE s.t (id serial, k int, e s.e); INSERT INTO s.t (k, e) VALUES (1, 'old')";
+    let all = "LOCK s.t IN ACCESS SHARE MODE; SELECT concat(t, is_called, \
+               (SELECT count(*) FROM pg_class WHERE relnamespace = 's'::regnamespace)) FROM s.t, s.t_id_seq WHERE k = 1";
+    other.ok("SET lock_timeout = '10s'").await;
+    for definition in [
+        "CREATE TABLE s.u ()",
+        "UPDATE s.t SET k = 2; CREATE UNIQUE INDEX ON s.t (k)",
+        "ALTER TYPE s.e RENAME VALUE 'old' TO 'new'",
+        "ALTER TABLE s.t DROP e, ALTER k TYPE text",
+        "TRUNCATE s.t RESTART IDENTITY; TRUNCATE s.t RESTART IDENTITY",
+        "ALTER TABLE s.t RENAME TO u; CREATE TABLE s.t ()",
+        "DROP SCHEMA s CASCADE",
+    ] {
+        other.ok(objects).await;
+        leader.ok(BEGIN_DUMP).await;
+        let name = leader.ok("SELECT pg_export_snapshot()").await.remove(0);
+        assert_eq!(leader.ok(all).await, ["(1,1,old)t2"]);
+        other.ok(definition).await;
+        // These gateways cannot ask each other for exported snapshots.
+        let mut late = world.client(0).await;
+        (late.ok(&format!("{BEGIN_DUMP}; SET TRANSACTION SNAPSHOT '{name}'"))).await;
+        for client in [&mut late, &mut leader] {
+            assert_eq!(client.ok(all).await, ["(1,1,old)t2"], "{definition}");
+            client.ok("COMMIT").await;
+        }
+    }
+    assert_eq!(leader.fails("TABLE s.t").await, "42P01");
+    world.end().await;
+}
+
+#[tokio::test]
+async fn a_dump_loses_the_rights_that_its_role_loses() {
+    let world = World::new().await;
+    let (mut reader, mut other) = (world.client(0).await, world.client(0).await);
+    (other.ok("CREATE TABLE t (); CREATE ROLE r SUPERUSER")).await;
+    (reader.ok(&format!("SET ROLE r; {BEGIN_DUMP}; TABLE t"))).await;
+    other.ok("ALTER ROLE r NOSUPERUSER").await;
+    assert_eq!(refusal(&mut reader, "TABLE t").await, "42501");
+    world.end().await;
+}
+
+#[tokio::test]
+async fn a_writer_maintains_an_index_that_is_newer_than_its_snapshot_and_does_not_read_it() {
+    let world = World::new().await;
+    let (mut writer, mut other) = world.clients().await;
+    (other.ok("CREATE TABLE t AS SELECT g AS k FROM generate_series(1, 50) g")).await;
+    let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1";
+    writer.ok(begin).await;
+    (other.ok("DELETE FROM t WHERE k = 1; CREATE INDEX ON t (k)")).await;
+    assert_eq!(writer.ok("SELECT k FROM t WHERE k = 1").await, ["1"]);
+    (writer.ok("UPDATE t SET k = 0 WHERE k = 2; INSERT INTO t VALUES (-1); COMMIT")).await;
+    let by_index = "SELECT k FROM t WHERE k IN (-1, 0, 1, 2) ORDER BY k";
+    assert_eq!(writer.ok(by_index).await, ["-1", "0"]);
+    let plan = writer.ok(&format!("EXPLAIN {by_index}")).await.concat();
+    assert!(plan.contains("t_k_idx"), "{plan}");
+
+    writer.ok(begin).await;
+    other.ok("CREATE UNIQUE INDEX ON t (k)").await;
+    let upsert = "INSERT INTO t VALUES (3) ON CONFLICT DO NOTHING";
+    assert_eq!(refusal(&mut writer, upsert).await, "40001");
+    world.end().await;
+}
+
 #[tokio::test]
 async fn an_own_index_is_not_read_if_it_has_rows_that_are_newer_than_the_snapshot() {
     let world = World::new().await;

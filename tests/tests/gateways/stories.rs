@@ -97,7 +97,7 @@ async fn an_index_newer_than_a_fixed_snapshot_is_not_used() {
     a.ok("ALTER TABLE t ADD COLUMN c int").await;
     assert_eq!(b.ok("SELECT id FROM t WHERE a = 1").await, ["1"]);
     a.ok("CREATE INDEX ON t (a)").await;
-    assert_eq!(b.fails("SELECT id FROM t WHERE a = 1").await, "40001");
+    assert_eq!(b.ok("SELECT id FROM t WHERE a = 1").await, ["1"]);
     b.ok("ROLLBACK").await;
     assert_eq!(b.ok("SELECT id FROM t WHERE a = 1").await, ["1"]);
     world.end().await;

@@ -290,6 +290,23 @@ impl Sequences {
         Ok((position.last, position.called))
     }
 
+    /// The same as of `at`, if a definition has deleted the state since.
+    pub async fn deleted_state(
+        &self,
+        sequence: &Sequence,
+        at: Timestamp,
+    ) -> Result<Option<(i64, bool)>> {
+        let key = sequence_key(sequence.oid, sequence.generation);
+        let shards = self.coordinator.shards();
+        let Some((value, _)) = shards.get(&key, at).await? else {
+            return Ok(None);
+        };
+        let now = shards.read_timestamp(ReadScope::system()).await?;
+        let is_deleted = shards.get(&key, now).await?.is_none();
+        let position = Position::decode(&value)?;
+        Ok(is_deleted.then_some((position.last, position.called)))
+    }
+
     /// Frees what is remembered of sequences that are dropped or restarted, once they are many. One whose definition is not
     /// committed yet then loses its reservation.
     pub fn forget_dropped(&self, catalog: &super::Catalog) {

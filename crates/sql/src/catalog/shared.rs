@@ -21,7 +21,7 @@
 use super::descriptor::{Descriptor, ObjectId};
 use super::{Catalog, descriptor_oid, store};
 use parking_lot::RwLock;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use tokio::sync::Notify;
@@ -57,6 +57,16 @@ impl CatalogChange {
 }
 
 impl Catalog {
+    /// Makes these objects what they are in a newer picture.
+    pub fn take_from(&mut self, newer: &Catalog, objects: BTreeSet<ObjectId>) {
+        let changes = objects.into_iter().map(|oid| match newer.descriptor(oid) {
+            Some(descriptor) => CatalogChange::Put(descriptor.into()),
+            None => CatalogChange::Remove(oid),
+        });
+        self.apply(changes.collect());
+        self.note_commit(newer.newest());
+    }
+
     /// Takes in what has been committed, with at most one change for each object.
     pub fn apply(&mut self, changes: Vec<CatalogChange>) {
         for change in &changes {

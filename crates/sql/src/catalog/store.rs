@@ -34,6 +34,7 @@ use crate::context::ReadView;
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use txn::history::HistoryRequest;
 use txn::kv::{LockMode, ScanRequest, Shards, Span, WaitPolicy};
 use txn::{Coordinator, Isolation, LockedRow, Transaction};
 use types::{Error, Result, SqlState, Timestamp, key};
@@ -318,6 +319,41 @@ pub async fn changes(
     .await?;
     changes.extend(gone.into_iter().map(|oid| (CatalogChange::Remove(oid), at)));
     Ok(changes)
+}
+
+/// A picture that holds every definition up to `at`, without the later ones. Its roles stay as they are.
+pub async fn rewind(
+    shards: &Arc<dyn Shards>,
+    picture: &Arc<Catalog>,
+    at: Timestamp,
+) -> Result<Arc<Catalog>> {
+    if picture.newest() <= at {
+        return Ok(Arc::clone(picture));
+    }
+    let span = span_of(&key::table_prefix(DESCRIPTORS));
+    let mut request = HistoryRequest::new(vec![span], at, picture.newest());
+    let mut changed = BTreeSet::new();
+    loop {
+        let page = shards.history(&request).await?;
+        changed.extend(page.changes.into_iter().map(|it| it.key));
+        match page.resume {
+            Some(resume) => request.resume(resume),
+            None => break,
+        }
+    }
+    let mut changes = Vec::new();
+    for key in changed {
+        let oid = described(&key)?;
+        match read(shards, oid, at).await? {
+            Some(Descriptor::Role(_)) => {}
+            Some(descriptor) => changes.push(CatalogChange::Put(descriptor.into())),
+            None if picture.role(oid).is_some() => {}
+            None => changes.push(CatalogChange::Remove(oid)),
+        }
+    }
+    let mut catalog = Catalog::clone(picture);
+    catalog.apply(changes);
+    Ok(Arc::new(catalog))
 }
 
 /// The object whose descriptor's key this is.

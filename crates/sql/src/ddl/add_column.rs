@@ -41,6 +41,10 @@ pub(super) async fn add_column(
     // Keys and checks of the column come after its values.
     let filled = fill_column(d, table, changed, position).await?;
     super::domain::check_column(d, filled.oid, position).await?;
+    let column = &filled.columns[position];
+    let is_null = column.owned_sequence.is_none()
+        && column.generated.is_none()
+        && d.catalog.default_of(column).is_none();
     for (name, option) in rest {
         let mut changed = (*current(d, filled.oid)?).clone();
         let before = current(d, filled.oid)?;
@@ -53,7 +57,10 @@ pub(super) async fn add_column(
             &mut pending,
         )
         .await?;
-        settle(d, &before, changed, vec![added]).await?;
+        match added {
+            constraints::Added::ForeignKey(_) if is_null => drop(d.put_table(changed)?),
+            _ => settle(d, &before, changed, vec![added]).await?,
+        }
     }
     Ok(())
 }

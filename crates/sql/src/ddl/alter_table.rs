@@ -62,7 +62,7 @@ pub(super) async fn alter_relation(
     match relation {
         Relation::Table(table) => {
             d.must_own(table.owner, "table", &name)?;
-            d.lock_named_table(&table).await?;
+            super::context::still_named(&table, d.lock_for(table.oid, changes).await)?;
             if !leaves_work(changes) {
                 d.jobs = None;
             }
@@ -90,7 +90,7 @@ async fn apply_all(
     }
     for (pass, changes) in passes {
         for change in changes {
-            let table = d.lock_table(oid).await?;
+            let table = d.lock_for(oid, std::slice::from_ref(change)).await?;
             super::materialized::check_change(&table, change)?;
             let meant = super::not_null::dropped_by(&table, change);
             let change = meant.as_ref().unwrap_or(change);

@@ -28,7 +28,7 @@ pub(super) async fn comment_on(
                 Relation::Table(table) if table.kind() == wanted => table,
                 _ => return Err(wrong_kind(&name, &format!("a {wanted}"))),
             };
-            let mut changed = (*d.lock_table(d.owned(table.oid)?).await?).clone();
+            let mut changed = (*d.lock_beside_writers(d.owned(table.oid)?).await?).clone();
             changed.comment = comment;
             d.put_table(changed)?;
         }
@@ -56,7 +56,7 @@ pub(super) async fn comment_on(
             let Relation::Index(table, oid) = d.require(schema.as_deref(), &name)? else {
                 return Err(wrong_kind(&name, "an index"));
             };
-            let mut changed = (*d.lock_table(d.owned(table.oid)?).await?).clone();
+            let mut changed = (*d.lock_beside_writers(d.owned(table.oid)?).await?).clone();
             match changed.indexes.iter_mut().find(|index| index.oid == oid) {
                 Some(index) => index.comment = comment,
                 None => set(&mut changed.part_comments, oid, comment),
@@ -96,7 +96,7 @@ pub(super) async fn comment_on(
         }
         CommentObject::Type | CommentObject::Domain => {
             if let (CommentObject::Type, Some(table)) = (kind, table_of_type(d, name)?) {
-                let mut changed = (*d.lock_table(d.owned(table)?).await?).clone();
+                let mut changed = (*d.lock_beside_writers(d.owned(table)?).await?).clone();
                 set(&mut changed.part_comments, row_type_oid(table), comment);
                 d.put_table(changed)?;
                 return Ok("COMMENT");
@@ -188,7 +188,7 @@ async fn comment_on_column(
     let (schema, name) = object_name(d, &ObjectName(parts))?;
     match d.require(schema.as_deref(), &name)? {
         Relation::Table(table) => {
-            let mut changed = (*d.lock_table(d.owned(table.oid)?).await?).clone();
+            let mut changed = (*d.lock_beside_writers(d.owned(table.oid)?).await?).clone();
             let position = changed
                 .column_position(&column)
                 .ok_or_else(|| no_column(&name, &column))?;

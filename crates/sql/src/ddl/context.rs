@@ -333,21 +333,9 @@ impl DdlContext<'_> {
         }
     }
 
-    /// The same for a table that the statement names. While its lock was waited for, the name may have passed
-    /// to another table: then the statement is to be tried again from the start, which the session does by
-    /// itself outside of blocks.
+    /// The same for a table that the statement names: see [`still_named`].
     pub(super) async fn lock_named_table(&mut self, found: &Table) -> Result<Arc<Table>> {
-        match self.lock_table(found.oid).await {
-            Ok(table) if (table.schema, &table.name) == (found.schema, &found.name) => Ok(table),
-            Err(error) if error.state != SqlState::UNDEFINED_TABLE => Err(error),
-            _ => Err(Error::new(
-                SqlState::SERIALIZATION_FAILURE,
-                format!(
-                    "relation \"{}\" was dropped or renamed by another transaction",
-                    found.name
-                ),
-            )),
-        }
+        still_named(found, self.lock_table(found.oid).await)
     }
 
     /// Before a locked table's rows move to other keys. Who refers to one has locked only its old key, which would protect nothing.
@@ -633,4 +621,20 @@ pub(super) fn wrong_kind(name: &str, kind: &str) -> Error {
         SqlState::WRONG_OBJECT_TYPE,
         format!("\"{name}\" is not {kind}"),
     )
+}
+
+/// While the lock of a table was waited for, its name may have passed to another one: then the statement is to be tried again
+/// from the start, which the session does by itself outside of blocks.
+pub(super) fn still_named(found: &Table, locked: Result<Arc<Table>>) -> Result<Arc<Table>> {
+    match locked {
+        Ok(table) if (table.schema, &table.name) == (found.schema, &found.name) => Ok(table),
+        Err(error) if error.state != SqlState::UNDEFINED_TABLE => Err(error),
+        _ => Err(Error::new(
+            SqlState::SERIALIZATION_FAILURE,
+            format!(
+                "relation \"{}\" was dropped or renamed by another transaction",
+                found.name
+            ),
+        )),
+    }
 }

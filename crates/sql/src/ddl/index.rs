@@ -362,7 +362,7 @@ pub(super) async fn rename_index(
     oid: ObjectId,
     new: &str,
 ) -> Result<()> {
-    let table = d.lock_table(table).await?;
+    let table = d.lock_beside_writers(table).await?;
     d.must_own(table.owner, "table", &table.name)?;
     let Some(old) = table_index_names(&table)
         .find(|(_, index)| *index == oid)

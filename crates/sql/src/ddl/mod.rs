@@ -33,6 +33,7 @@ mod alter_sequence;
 mod alter_table;
 pub mod analysis;
 mod attached;
+mod beside_writers;
 mod built_in;
 pub mod cleanup;
 mod collation;

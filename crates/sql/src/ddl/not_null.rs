@@ -10,7 +10,7 @@ use super::{DdlContext, partition};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{Column, Table};
 use crate::catalog::inheritance::Part;
-use sqlparser::ast::{AlterColumnOperation, AlterTableOperation, Ident};
+use sqlparser::ast::{AlterColumnOperation, AlterTableOperation, BinaryOperator, Expr, Ident};
 use std::collections::BTreeSet;
 use syntax::TableChange;
 use types::Result;
@@ -111,4 +111,29 @@ fn handed_down(catalog: &Catalog, table: &Table, position: usize) -> Option<Stri
     let above = (table.partition.iter()).filter_map(|it| catalog.table(it.parent));
     let mut parents = above.chain(catalog.parents(table).filter(|_| is_given));
     own.or_else(|| parents.find_map(|it| name_of(it, it.column(&table.columns[position].name)?)))
+}
+
+/// Whether a valid CHECK says that the column IS NOT NULL. Migrations validate one first, so that SET NOT NULL reads no rows under its lock.
+pub(super) fn follows_from_check(table: &Table, position: usize) -> bool {
+    let valid = table.checks.iter().filter(|it| !it.not_valid);
+    let mut terms =
+        Vec::from_iter(valid.flat_map(|it| super::constraints::parse_expression(&it.expression)));
+    while let Some(term) = terms.pop() {
+        match term {
+            Expr::Nested(inner) => terms.push(*inner),
+            Expr::BinaryOp {
+                left,
+                op: BinaryOperator::And,
+                right,
+            } => terms.extend([*left, *right]),
+            Expr::IsNotNull(tested) => {
+                if matches!(&*tested, Expr::Identifier(name) if ident(name) == table.columns[position].name)
+                {
+                    return true;
+                }
+            }
+            _ => {}
+        }
+    }
+    false
 }

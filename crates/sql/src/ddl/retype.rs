@@ -315,13 +315,15 @@ fn only_casts(expression: &Expr, column: &str) -> bool {
 
 /// Types between which every value stays what it is, so rows need no look.
 fn is_widening(old: &SqlType, new: &SqlType) -> bool {
+    // Of a second. Without a precision there are microseconds.
+    let digits = |it: &SqlType| u8::try_from(it.typmod()).unwrap_or(6);
     match (old, new) {
         _ if old == new => true,
         (SqlType::Varchar(_) | SqlType::Text, SqlType::Text | SqlType::Varchar(None)) => true,
         (SqlType::Varchar(Some(a)), SqlType::Varchar(Some(b))) => a <= b,
         (SqlType::Numeric(_), SqlType::Numeric(None)) => true,
         (SqlType::Interval(_), SqlType::Interval(None)) => true,
-        _ if old.is_datetime() && old.same_base(new) => new.typmod() == -1,
+        _ if old.is_datetime() && old.same_base(new) => digits(old) <= digits(new),
         (SqlType::Numeric(Some((p, s))), SqlType::Numeric(Some((q, t)))) => s == t && p <= q,
         _ => false,
     }
@@ -392,6 +394,10 @@ mod tests {
         assert!(is_widening(&varchar(5), &varchar(10)));
         assert!(!is_widening(&varchar(10), &varchar(5)));
         assert!(is_widening(&varchar(10), &SqlType::Text));
+        let timestamp = SqlType::Timestamp;
+        assert!(is_widening(&timestamp(Some(0)), &timestamp(Some(3))));
+        assert!(is_widening(&timestamp(None), &timestamp(Some(6))));
+        assert!(!is_widening(&timestamp(None), &timestamp(Some(3))));
         assert!(!is_widening(&SqlType::Int4, &SqlType::Int8));
     }
 }

@@ -416,6 +416,12 @@ pub(super) async fn check_not_null(
     table: &Arc<Table>,
     columns: &[usize],
 ) -> Result<()> {
+    if columns
+        .iter()
+        .all(|it| super::not_null::follows_from_check(table, *it))
+    {
+        return Ok(());
+    }
     let mut rows = Rows::open(d, table).await?;
     loop {
         let page = rows.next(d.statement).await?;

@@ -98,8 +98,8 @@ pub(super) fn take_options(table: &mut Table) -> Result<()> {
     Ok(())
 }
 
-/// 22023 for an option that neither PostgreSQL's tables nor these have.
-fn check_option(name: &str, value: &str) -> Result<()> {
+/// Whether it is an option of PostgreSQL's tables, which means nothing here.
+pub(super) fn is_only_recorded(name: &str) -> bool {
     const OF_POSTGRES: [&str; 8] = [
         "fillfactor",
         "log_autovacuum_min_duration",
@@ -110,6 +110,11 @@ fn check_option(name: &str, value: &str) -> Result<()> {
         "vacuum_max_eager_freeze_failure_rate",
         "vacuum_truncate",
     ];
+    name.starts_with("autovacuum_") || OF_POSTGRES.contains(&name)
+}
+
+/// 22023 for an option that neither PostgreSQL's tables nor these have.
+fn check_option(name: &str, value: &str) -> Result<()> {
     use crate::catalog::locality::{LOCALITY, REGION_COLUMN};
     let own = [
         REPLICATION_FACTOR,
@@ -117,8 +122,7 @@ fn check_option(name: &str, value: &str) -> Result<()> {
         REGION_COLUMN,
         crate::monitor::log::AUDIT_OPTION,
     ];
-    let mut known = OF_POSTGRES.iter().chain(&own).chain(&SPREADING);
-    if !name.starts_with("autovacuum_") && !known.any(|it| *it == name) {
+    if !is_only_recorded(name) && !own.contains(&name) && !SPREADING.contains(&name) {
         return Err(invalid(format!("unrecognized parameter \"{name}\"")));
     }
     crate::monitor::log::check_option(name, value)

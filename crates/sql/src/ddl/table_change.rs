@@ -122,7 +122,7 @@ pub(super) async fn set_options(
     match relation {
         Relation::Index(table, oid) => {
             d.must_own(table.owner, "table", &table.name)?;
-            let mut changed = (*d.lock_table(table.oid).await?).clone();
+            let mut changed = (*d.lock_beside_writers(table.oid).await?).clone();
             if let Some(index) = changed.indexes.iter_mut().find(|index| index.oid == *oid) {
                 merge(&mut index.tuning.options);
             } else if sets {

@@ -200,7 +200,7 @@ async fn taken<'k>(
     Ok(keys)
 }
 
-/// Checks that all rows of a locked table meet a check or a foreign key.
+/// Checks that all rows of a table meet a check or a foreign key. Its writers are kept out, or know the constraint.
 pub(super) async fn check_rows(
     d: &mut DdlContext<'_>,
     table: &Arc<Table>,

@@ -53,6 +53,9 @@ pub struct LockLine {
     pub key: Vec<u8>,
     pub holder: u128,
     pub exclusive: bool,
+    /// If it is on a table.
+    #[serde(default)]
+    pub admits_writers: bool,
     /// `None`: it is granted.
     pub blockers: Option<Vec<u128>>,
 }
@@ -69,6 +72,7 @@ impl Survey {
             key: lock.key.to_vec(),
             holder: holder(lock.txn),
             exclusive: lock.mode > LockMode::Share,
+            admits_writers: lock.mode < LockMode::Update,
             blockers: lock
                 .blockers
                 .map(|all| all.into_iter().map(holder).collect()),

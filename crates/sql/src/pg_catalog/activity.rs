@@ -249,7 +249,10 @@ fn pg_locks(ctx: &StatementContext, survey: &Survey) -> Result<Vec<Row>> {
                     .map(|it| it.database)
                     .or(sessions.get(&lock.holder).map(|it| it.database));
                 (
-                    ["RowExclusiveLock", "AccessExclusiveLock"],
+                    match lock.admits_writers {
+                        true => ["RowExclusiveLock", "ShareUpdateExclusiveLock"],
+                        false => ["RowExclusiveLock", "AccessExclusiveLock"],
+                    },
                     vec![
                         ("database", database.map_or(Datum::Null, oid)),
                         ("relation", oid(table)),

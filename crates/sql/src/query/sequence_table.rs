@@ -5,6 +5,7 @@ use super::errors::external;
 use super::statement::Statement;
 use crate::arrow_bridge::{array_from_datums, field};
 use crate::catalog::descriptor::{ObjectId, Sequence};
+use crate::context::StatementContext;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
@@ -45,7 +46,7 @@ impl SequenceRow {
         _limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let context = Statement::of(state.config_options())?;
-        let row = context.effects.sequence_row(self.sequence).await;
+        let row = state_of(context, self.sequence).await;
         let (last_value, is_called) = row.map_err(external)?;
         let row = [
             Datum::Int8(last_value),
@@ -73,4 +74,19 @@ impl TableProvider for SequenceRow {
     }
 
     scan_by!(SequenceRow::plan_scan);
+}
+
+/// A dump still has the sequences that were dropped or restarted after its snapshot, and must not take them for unused.
+async fn state_of(context: &StatementContext, oid: ObjectId) -> types::Result<(i64, bool)> {
+    let (last_value, is_called) = context.effects.sequence_row(oid).await?;
+    if !is_called
+        && context.read_only
+        && let Some(sequence) = context.catalog.sequence(oid)
+        && !context.catalog.is_temporary_schema(sequence.schema)
+        && let Ok((instance, _)) = context.effects.session()
+        && let Some(state) = (instance.sequences.deleted_state(sequence, context.view.at)).await?
+    {
+        return Ok(state);
+    }
+    Ok((last_value, is_called))
 }

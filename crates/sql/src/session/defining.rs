@@ -38,6 +38,7 @@ impl Session {
     {
         self.begin_statement().await?;
         self.check_temporary()?;
+        self.unhide_indexes();
         let mark = self.active_mut()?.mark();
         let notices = self.notices.len();
         let mut runs = 0;

@@ -62,6 +62,8 @@ impl Session {
         let at = self.find_exported(name).await?;
         self.active_mut()?.txn.begin_at(at)?;
         slots::require_history(self.instance.coordinator.shards(), at).await?;
+        // This node may not have heard of all that was defined before.
+        self.see_definitions().await?;
         Ok("SET")
     }
 

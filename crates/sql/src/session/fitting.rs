@@ -1,7 +1,7 @@
 //! Whether a plan fits its statement's snapshot.
 //!
-//! Plans are made with the newest catalog, and readers do not hold definitions up. So a transaction that keeps one snapshot may
-//! meet a table that is not what it was then. It gets 40001 wherever the answer would not be that of the snapshot.
+//! Readers do not hold definitions up. So a transaction that keeps one snapshot may meet a table that is not what it was then.
+//! Unless a `snapshot_catalog` helps, it gets 40001 wherever the answer would not be that of the snapshot.
 
 use super::Session;
 use super::prepared::Prepared;
@@ -15,18 +15,21 @@ use types::key::table_prefix;
 use types::{Result, Timestamp};
 
 impl Session {
-    /// `false`: the statement has a newer snapshot now. An error if it must keep the one that it has.
+    /// `false`: the statement has a newer snapshot or another catalog now. An error if it can have neither.
     pub(super) async fn fits_snapshot(&mut self, prepared: &Prepared) -> Result<bool> {
         if self.temporary.is_some() {
             self.note_temporary_tables(prepared);
         }
         self.note_definitions(prepared)?;
         let snapshot = self.active_mut()?.txn.read_timestamp()?;
-        if prepared.catalog().newest() > snapshot {
+        if prepared.catalog().newest() > snapshot && !self.active_mut()?.has_whole_snapshot() {
             if self.restart_statement().await? {
                 return Ok(false);
             }
-            Box::pin(self.require_as_defined(prepared, snapshot)).await?;
+            let tables = Box::pin(self.with_new_indexes(prepared, snapshot)).await?;
+            if !tables.is_empty() {
+                return self.hide_indexes(tables, snapshot).map(|()| false);
+            }
         }
         let active = self.active_mut()?;
         if active.txn.isolation() != Isolation::ReadCommitted {
@@ -39,8 +42,16 @@ impl Session {
     }
 
     /// Looks at what others have defined since the snapshot: an index has no entries in it, a rewritten table no rows.
-    async fn require_as_defined(&mut self, prepared: &Prepared, snapshot: Timestamp) -> Result<()> {
+    /// Returns the tables that have got indexes, with those marked as not valid.
+    async fn with_new_indexes(
+        &mut self,
+        prepared: &Prepared,
+        snapshot: Timestamp,
+    ) -> Result<Vec<Table>> {
+        let mut tables = Vec::new();
         let active = self.active_mut()?;
+        let has_defined = active.working.is_some();
+        let is_read_only = active.txn.was_begun_read_only();
         let first = active.first_catalog.clone();
         let own = active.working.iter().flat_map(|it| it.changes.keys());
         let own = Vec::from_iter(own.copied());
@@ -61,12 +72,26 @@ impl Session {
             // A table that was not there yet has no rows for this snapshot.
             if let Some(Descriptor::Table(before)) = store::read(shards, oid, snapshot).await?
                 && before.version != table.version
-                && (before.data_id != table.data_id || has_new_keys(&before, table))
             {
-                return Err(self.defined_since(&table.name));
+                let mut table = Table::clone(table);
+                let new = Vec::from_iter(table.indexes.iter_mut().filter(|it| is_new(&before, it)));
+                // A writer needs the indexes of constraints.
+                let is_needed = |it: &&mut Index| {
+                    has_defined || !is_read_only && (it.unique || it.constraint_oid.is_some())
+                };
+                if before.data_id != table.data_id
+                    || before.primary_key.is_some() != table.primary_key.is_some()
+                    || new.iter().any(is_needed)
+                {
+                    return Err(self.defined_since(&table.name));
+                }
+                if !new.is_empty() {
+                    new.into_iter().for_each(|it| it.valid = false);
+                    tables.push(table);
+                }
             }
         }
-        Ok(())
+        Ok(tables)
     }
 
     /// An index that the transaction has built has the newest rows. Those are the snapshot's only if others have not written the table since.
@@ -136,11 +161,16 @@ impl Session {
 
 /// Whether the table has got a way to its rows that says nothing of older ones. A primary key may come without a move of the rows.
 fn has_new_keys(before: &Table, table: &Table) -> bool {
-    let is_known = |index: &Index| (before.indexes.iter()).any(|it| it.valid && it.id == index.id);
-    // A search itself sees to it that its snapshot has the entries of an index that a job has built.
-    let is_dated = |index: &Index| index.vector().is_some_and(|it| it.complete_since.is_some());
     before.primary_key.is_some() != table.primary_key.is_some()
-        || (table.indexes.iter()).any(|it| it.valid && !is_known(it) && !is_dated(it))
+        || table.indexes.iter().any(|it| is_new(before, it))
+}
+
+/// Whether plans read an index that the table did not have, or not with all its entries.
+fn is_new(before: &Table, index: &Index) -> bool {
+    let is_known = (before.indexes.iter()).any(|it| it.is_usable() && it.id == index.id);
+    // A search itself sees to it that its snapshot has the entries of an index that a job has built.
+    let is_dated = index.vector().is_some_and(|it| it.complete_since.is_some());
+    index.is_usable() && !is_known && !is_dated
 }
 
 /// Whether a statement that has read this table with the catalog `first` would read something else with `now`: its name or that of a

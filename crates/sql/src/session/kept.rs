@@ -28,7 +28,7 @@ pub(super) struct Kept {
     settings_version: u64,
     /// The same for [`Session::take_parameter_changes`].
     reported_version: u64,
-    /// Version of the committed catalog when `context` was made; `None` if that has a working copy.
+    /// Version of the committed catalog when `context` was made; `None` if that has a transaction's own.
     catalog_version: Option<u64>,
     context: Arc<SessionContext>,
     /// That of `context`.
@@ -119,8 +119,8 @@ impl Session {
 
     /// The catalog as this session sees it now.
     pub(super) fn catalog(&self) -> Arc<Catalog> {
-        match self.working_catalog() {
-            Some(working) => Arc::clone(working),
+        match self.own_catalog() {
+            Some(own) => Arc::clone(own),
             None => self.instance.catalog.current(),
         }
     }
@@ -146,9 +146,15 @@ impl Session {
         active.working.as_ref().map(|working| &working.catalog)
     }
 
+    /// That, or else the one of its snapshot.
+    pub(super) fn own_catalog(&self) -> Option<&Arc<Catalog>> {
+        self.working_catalog()
+            .or_else(|| Some(&self.active.as_ref()?.snapshot_catalog()?.catalog))
+    }
+
     fn is_context_current(&self) -> bool {
-        match self.working_catalog() {
-            Some(working) => Arc::ptr_eq(working, &self.kept.context.catalog),
+        match self.own_catalog() {
+            Some(own) => Arc::ptr_eq(own, &self.kept.context.catalog),
             None => self.kept.catalog_version == Some(self.instance.catalog.version()),
         }
     }
@@ -233,7 +239,7 @@ impl Session {
         // Before the catalog itself: a publication in between is noticed then.
         let version = self.instance.catalog.version();
         let catalog = self.catalog();
-        self.kept.catalog_version = self.working_catalog().is_none().then_some(version);
+        self.kept.catalog_version = self.own_catalog().is_none().then_some(version);
         self.kept.format = Arc::new(FormatContext {
             time_zone: self.expr_settings.time_zone.zone.clone(),
             now: self.expr_settings.transaction_micros,

@@ -416,10 +416,12 @@ impl Session {
         (self.instance.plans).put(self.plan_key(text), Arc::clone(plan));
     }
 
-    /// A transaction that has changed the catalog keeps its plans apart, so that they do not replace those of other sessions.
+    /// A transaction that has other definitions than the newest keeps its plans apart, so that they do not replace those of other sessions.
     /// A later copy may get the same address; [`Session::is_current`] tells their plans apart.
     fn plan_key<'t>(&self, text: &'t str) -> PlanKey<'t> {
-        let own = self.working_catalog().map(|it| Arc::as_ptr(it).addr());
+        let differs = || self.basis() != self.basis_with(&self.instance.catalog.current());
+        let own = self.own_catalog().filter(|_| differs());
+        let own = own.map(|it| Arc::as_ptr(it).addr());
         PlanKey {
             space: self.plan_space ^ own.unwrap_or(0) as u64,
             text,

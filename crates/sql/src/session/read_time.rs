@@ -161,14 +161,14 @@ impl Session {
         self.catch_up().await
     }
 
-    /// The error of a statement whose table was given an index or other rows after its snapshot.
+    /// The error of a statement whose table was given a key or other rows after its snapshot.
     pub(super) fn defined_since(&self, table: &str) -> Error {
         match self.kept.past.as_of {
             Some(_) => Error::new(
                 SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
                 format!("table \"{table}\" cannot be read as of that time"),
             )
-            .detail("It was given an index, rewritten or truncated since.")
+            .detail("It was given a primary key, rewritten or truncated since.")
             .hint("Set phantom.as_of to a later time."),
             None => Error::new(
                 SqlState::SERIALIZATION_FAILURE,

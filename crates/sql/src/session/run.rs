@@ -4,7 +4,6 @@ use super::Session;
 use super::prepared::{Plan, Prepared, columns_changed, same_columns};
 use super::retry::Place;
 use super::transaction::{Active, BlockState};
-use super::utility::is_concurrent;
 use crate::context::{ReadView, StatementContext};
 use crate::direct::DirectQuery;
 use crate::dml;
@@ -564,7 +563,7 @@ impl Session {
         {
             working.catch_up(&self.instance.catalog);
         }
-        Ok(())
+        self.catch_up_snapshot_catalog().await
     }
 
     /// Brings the catalog up to now, for names that are looked up without a statement's snapshot.
@@ -706,7 +705,8 @@ fn goes_on(response: &Response) -> bool {
 
 /// CREATE INDEX CONCURRENTLY.
 fn is_concurrent_index(statement: &Statement) -> bool {
-    matches!(statement, Statement::Define(definition) if is_concurrent(definition))
+    matches!(statement, Statement::Define(definition) 
+        if matches!(&**definition, sqlparser::ast::Statement::CreateIndex(it) if it.concurrently))
 }
 
 /// Is carried out from its syntax, and looks names up before its snapshot is taken.

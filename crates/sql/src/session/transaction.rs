@@ -11,6 +11,7 @@
 //! ```
 
 use super::settings::SettingsMark;
+use super::snapshot_catalog::SnapshotCatalog;
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::ObjectId;
 use crate::catalog::id_map::IdMap;
@@ -53,6 +54,8 @@ pub struct Active {
     pub timed_from_nanos: Option<u64>,
     /// The catalog as this transaction sees it, once it has changed it.
     pub working: Option<Working>,
+    /// Until then, if that is not the newest one.
+    pub(super) snapshot_catalog: Option<SnapshotCatalog>,
     /// Foreign keys to be looked at before commit.
     pub deferred: DeferredChecks,
     /// What SET CONSTRAINTS has said.
@@ -111,13 +114,8 @@ impl Working {
         let Working { base, version, .. } = Working::new(shared);
         let mut others = base.unshared(&self.base);
         others.retain(|oid| !self.changes.contains_key(oid));
-        let changes = others.into_iter().map(|oid| match base.descriptor(oid) {
-            Some(descriptor) => CatalogChange::Put(descriptor.into()),
-            None => CatalogChange::Remove(oid),
-        });
         let mut catalog = (*self.catalog).clone();
-        catalog.apply(changes.collect());
-        catalog.note_commit(base.newest());
+        catalog.take_from(&base, others);
         (self.catalog, self.base, self.version) = (Arc::new(catalog), base, version);
     }
 }
@@ -157,6 +155,7 @@ impl Active {
             started_micros,
             timed_from_nanos: None,
             working: None,
+            snapshot_catalog: None,
             deferred: DeferredChecks::default(),
             constraints: None,
             isolation,

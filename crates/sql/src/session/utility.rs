@@ -17,20 +17,9 @@ use crate::query::type_names::from_text;
 use crate::response::{Notice, Response, ResultColumn, RowSet, RowSource, RowsTag};
 use sqlparser::ast;
 use std::sync::Arc;
-use std::time::Duration;
 use syntax::access::AccessStatement;
 use syntax::{Discard, SetValue, Statement, TransactionModes};
-use txn::kv::WaitPolicy;
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
-
-/// How long a table's lock is waited for at a time, if writers are not to notice, and how long they go first then.
-const SHORT_WAIT: Duration = Duration::from_millis(200);
-const PAUSE_FOR_WRITERS: Duration = Duration::from_millis(500);
-
-/// CREATE INDEX CONCURRENTLY.
-pub(super) fn is_concurrent(definition: &ast::Statement) -> bool {
-    matches!(definition, ast::Statement::CreateIndex(create) if create.concurrently)
-}
 
 impl Session {
     /// The result columns of a statement that is neither query nor change.
@@ -57,6 +46,7 @@ impl Session {
         prepared: &Prepared,
         params: &[Datum],
     ) -> Result<Response> {
+        self.unhide_indexes();
         let response = match Subject::of(&prepared.statement) {
             Some(subject) => Box::pin(self.run_with_events(subject, prepared, params)).await?,
             None => self.run_from_syntax(prepared, params).await?,
@@ -606,38 +596,17 @@ impl Session {
                 return Box::pin(self.truncate_with_triggers(definition, truncate)).await;
             }
         }
-        if !is_concurrent(definition) {
-            return self
-                .with_ddl(async |d: &mut DdlContext<'_>| ddl::execute(definition, d).await)
-                .await;
-        }
-        let last = match self.wait_policy() {
-            WaitPolicy::Wait { deadline_nanos } => deadline_nanos,
-            WaitPolicy::NoWait | WaitPolicy::SkipLocked => None,
-        };
-        let clock = Arc::clone(&self.instance.env.clock);
-        loop {
-            let wait = self.short_wait();
-            let run = async |d: &mut DdlContext<'_>| ddl::execute(definition, d).await;
-            let attempt = self.with_ddl_waiting(wait, run, |run| Some(*run));
-            match attempt.await {
-                Err(error)
-                    if error.state == SqlState::LOCK_NOT_AVAILABLE
-                        && last.is_none_or(|last| clock.monotonic_nanos() < last) =>
-                {
-                    clock.sleep(PAUSE_FOR_WRITERS).await;
-                }
-                done => return done,
+        let run = async |d: &mut DdlContext<'_>| ddl::execute(definition, d).await;
+        let is_concurrent = match definition {
+            ast::Statement::CreateIndex(create) => create.concurrently,
+            ast::Statement::Drop { object_type, .. } => {
+                *object_type == ast::ObjectType::Index && self.is_alone
             }
-        }
-    }
-
-    /// For a lock behind which others may have to queue: to be asked for again if it is not granted soon, so that one long
-    /// transaction does not stop all writers of a table.
-    pub(super) fn short_wait(&self) -> WaitPolicy {
-        let now = self.instance.env.clock.monotonic_nanos();
-        WaitPolicy::Wait {
-            deadline_nanos: Some(now + SHORT_WAIT.as_nanos() as u64),
+            _ => false,
+        };
+        match is_concurrent {
+            true => self.with_short_waits(run).await,
+            false => self.with_ddl(run).await,
         }
     }
 
@@ -687,9 +656,14 @@ impl Session {
             txn.set_read_only(false);
         }
         self.refuse_if_read_only("a definition")?;
-        let tag = self
-            .with_ddl(async |d: &mut DdlContext<'_>| ddl::extra::execute(definition, d).await)
-            .await?;
+        let run = async |d: &mut DdlContext<'_>| ddl::extra::execute(definition, d).await;
+        if let syntax::ExtraStatement::AlterRelation { changes, .. } = definition
+            && matches!(changes[..], [syntax::TableChange::Detach(_)])
+            && self.is_alone
+        {
+            return self.with_short_waits(run).await;
+        }
+        let tag = self.with_ddl(run).await?;
         if was_read_only {
             self.active_mut()?.txn.set_read_only(true);
         }

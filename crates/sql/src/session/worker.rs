@@ -16,6 +16,7 @@ use futures::future::{Either, select};
 use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
+use txn::kv::WaitPolicy;
 use types::{Error, Result, SqlState};
 
 /// Before a step is tried again; twice as long before each further try, up to a limit.
@@ -38,7 +39,7 @@ pub(crate) async fn work(weak: &Weak<Instance>, mut job: Job, canceled: &CancelT
         .await;
     }
     let mut failure: Option<Error> = None;
-    let mut rest = FIRST_REST;
+    let (mut rest, mut retries) = (FIRST_REST, 0);
     loop {
         let Some(instance) = weak.upgrade() else {
             return;
@@ -50,7 +51,11 @@ pub(crate) async fn work(weak: &Weak<Instance>, mut job: Job, canceled: &CancelT
         let mut session = Session::of_job(&instance, job.database);
         let began_nanos = clock.monotonic_nanos();
         let done = {
-            let step = pin!(jobs::contained(session.step(&mut job, failure.as_ref())));
+            let step = pin!(jobs::contained(session.step(
+                &mut job,
+                failure.as_ref(),
+                retries
+            )));
             let interrupted = pin!(async {
                 match failure.is_none() {
                     true => canceled.canceled().await,
@@ -65,7 +70,7 @@ pub(crate) async fn work(weak: &Weak<Instance>, mut job: Job, canceled: &CancelT
         };
         let error = match done {
             Ok(true) if job.end.is_none() => {
-                rest = FIRST_REST;
+                (rest, retries) = (FIRST_REST, 0);
                 let taken = Duration::from_nanos(clock.monotonic_nanos() - began_nanos);
                 let (chore, least) = match job.work {
                     Work::Deletion(_) => (Chore::Collection, DELETION_REST),
@@ -84,6 +89,7 @@ pub(crate) async fn work(weak: &Weak<Instance>, mut job: Job, canceled: &CancelT
         drop(instance);
         clock.sleep(rest).await;
         rest = (2 * rest).min(MAX_REST);
+        retries += 1;
         if !passes(&error) && failure.is_none() {
             tracing::info!("job {} fails: {error}", job.id);
             failure = Some(error);
@@ -153,7 +159,7 @@ impl Session {
 
     /// Does the next step of a job, or, after a failure, undoes what is left of it and ends it. `false`: the job has
     /// another owner.
-    async fn step(&mut self, job: &mut Job, failure: Option<&Error>) -> Result<bool> {
+    async fn step(&mut self, job: &mut Job, failure: Option<&Error>, retries: u32) -> Result<bool> {
         self.begin_statement_clock();
         self.begin(BlockState::Implicit);
         let mut next = job.clone();
@@ -176,8 +182,9 @@ impl Session {
             | Work::Nothing => None,
         };
         let _acting = owner.map(|owner| self.act_as(Actor::Role(owner)));
+        let deadline_nanos = Some(self.end_of_short_wait(retries));
         if self
-            .with_ddl_waiting(self.short_wait(), step, |_| None)
+            .with_ddl_waiting(WaitPolicy::Wait { deadline_nanos }, step, |_| None)
             .await?
         {
             next.finish(clock.wall_micros(), failure);

@@ -28,7 +28,7 @@
 //! # Who waits for whom
 //! Writers wait for one page. The job does not wait for a row or an entry while it holds others: what is locked comes later, when
 //! it is the first that the job asks for. Where the job needs a table for itself, for moments, it does not stand in the writers'
-//! way for long: it asks again (`Session::short_wait`).
+//! way for long: it asks again (`session::short_waits`).
 
 mod bulk;
 mod check;

@@ -31,6 +31,9 @@ impl Session {
         'names: for (schema, name) in relations {
             let asked = self.active_mut()?.txn.locks_asked();
             let mut tables = self.tables_behind(schema.as_deref(), name, needed)?;
+            if !exclusive && self.active_mut()?.has_whole_snapshot() {
+                continue;
+            }
             for _ in 0..MAX_RELOCKS {
                 for table in &tables {
                     match exclusive {
