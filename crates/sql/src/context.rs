@@ -493,7 +493,12 @@ pub trait SessionEffects: Send + Sync {
     /// `current_setting`; `None` when unknown.
     fn setting(&self, name: &str) -> Option<String>;
 
-    /// The same as SHOW prints it, times with a unit.
+    /// What RESET would give it, and where that comes from; `None` if it is the default.
+    fn reset_value(&self, _name: &str) -> Option<(String, &'static str)> {
+        None
+    }
+
+    /// The value as SHOW prints it, times with a unit.
     fn shown_setting(&self, name: &str) -> Option<String> {
         self.setting(name)
     }

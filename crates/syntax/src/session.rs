@@ -396,6 +396,7 @@ impl Parser<'_> {
             costs: true,
             timing: true,
             summary: true,
+            generic: false,
         };
         if self.at(Symbol::LeftParen) && !self.begins_explained_query() {
             for (option, value) in self.utility_options()? {
@@ -423,10 +424,8 @@ impl Parser<'_> {
                     "costs" => options.costs = on()?,
                     "timing" => options.timing = on()?,
                     "summary" => options.summary = on()?,
-                    "generic_plan" if on()? => {
-                        return Err(Error::unsupported("EXPLAIN (GENERIC_PLAN)"));
-                    }
-                    "buffers" | "settings" | "wal" | "memory" | "generic_plan" | "serialize" => {}
+                    "generic_plan" => options.generic = on()?,
+                    "buffers" | "settings" | "wal" | "memory" | "serialize" => {}
                     other => {
                         return Err(Error::syntax(format!(
                             "unrecognized EXPLAIN option \"{other}\""
@@ -437,6 +436,12 @@ impl Parser<'_> {
         } else {
             options.analyze = self.eat_any(&[K::Analyze, K::Analyse]).is_some();
             options.verbose = self.eat(K::Verbose);
+        }
+        if options.analyze && options.generic {
+            return Err(Error::new(
+                types::SqlState::INVALID_PARAMETER_VALUE,
+                "EXPLAIN options ANALYZE and GENERIC_PLAN cannot be used together",
+            ));
         }
         let first = self.peek();
         // Here and not after the fact: each EXPLAIN in the rest would be a level of recursion.

@@ -328,6 +328,8 @@ pub struct ExplainOptions {
     pub costs: bool,
     pub timing: bool,
     pub summary: bool,
+    /// Parameters have no values.
+    pub generic: bool,
 }
 
 /// How EXPLAIN writes a plan.

@@ -243,6 +243,9 @@ impl Binding {
             if let Descriptor::Table(table) = descriptor {
                 let policies = table.row_security.policies.iter();
                 of_policies.extend(policies.flat_map(|it| it.depends_on.iter().copied()));
+                for trigger in &mut table.triggers {
+                    trigger.referenced_table.take_if(|it| !own.contains(&*it));
+                }
                 table.foreign_keys.retain_mut(|key| {
                     let Some(name) = outside.get(&key.referenced_table) else {
                         return true;

@@ -42,6 +42,8 @@ pub(super) enum Key {
     Rules(ObjectId),
     /// A table that has policies, by its database.
     Policies(ObjectId),
+    /// A table that has a constraint trigger with FROM, by its database.
+    ReferringTriggers(ObjectId),
 }
 
 impl Key {
@@ -146,6 +148,13 @@ impl Catalog {
                 keys.extend(column.not_null_name.as_ref().map(name));
                 keys.extend(column.owned_sequence.map(Key::DrawsFrom));
                 keys.extend(column.default_sequences().into_iter().map(Key::DrawsFrom));
+            }
+            if table
+                .triggers
+                .iter()
+                .any(|it| it.referenced_table.is_some())
+            {
+                keys.insert(Key::ReferringTriggers(table.database));
             }
             if !table.rules.is_empty() {
                 keys.insert(Key::Rules(table.database));

@@ -34,6 +34,14 @@ impl Descriptor {
             {
                 Some("an index of ranges or shapes")
             }
+            Descriptor::Table(table)
+                if table
+                    .triggers
+                    .iter()
+                    .any(|it| it.referenced_table.is_some()) =>
+            {
+                Some("a constraint trigger with FROM")
+            }
             Descriptor::Role(role) if !role.system_settings.is_empty() => Some("ALTER SYSTEM"),
             Descriptor::View(view) if !view.rules.is_empty() => Some("a rule"),
             Descriptor::Database(database) if !database.lesser.is_empty() => {

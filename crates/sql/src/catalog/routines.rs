@@ -103,6 +103,9 @@ pub struct Trigger {
     pub old_table: Option<String>,
     pub new_table: Option<String>,
     pub is_constraint: bool,
+    /// FROM of a constraint trigger, which is dropped with that relation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub referenced_table: Option<ObjectId>,
     /// Of one that is DEFERRABLE: whether it is INITIALLY DEFERRED.
     pub deferred: Option<bool>,
     pub enabled: Enabled,
@@ -296,5 +299,21 @@ impl Catalog {
         tables
             .chain(views)
             .flat_map(|(oid, name, all)| all.iter().map(move |it| (oid, name.as_str(), it)))
+    }
+
+    /// The constraint triggers whose FROM names a relation that is gone, each after its table. Copies in partitions follow those.
+    pub fn orphaned_triggers(&self, database: ObjectId) -> Vec<(ObjectId, ObjectId)> {
+        let mut found = Vec::new();
+        for table in self.tables_under(super::lookups::Key::ReferringTriggers(database)) {
+            for trigger in &table.triggers {
+                let is_gone = trigger
+                    .referenced_table
+                    .is_some_and(|it| self.relation(it).is_none());
+                if is_gone && table.original_of(trigger.oid).is_none() {
+                    found.push((table.oid, trigger.oid));
+                }
+            }
+        }
+        found
     }
 }

@@ -20,6 +20,7 @@ pub async fn execute(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Resu
     let tag = run(statement, d).await?;
     let only =
         matches!(statement, ExtraStatement::AlterRelation { name, .. } if syntax::is_only(name));
+    Box::pin(super::trigger::follow(d)).await?;
     Box::pin(super::partition::follow(d, &before, only)).await?;
     Box::pin(super::rule::follow(d, &before)).await?;
     Ok(tag)

@@ -128,6 +128,7 @@ pub async fn execute(statement: &Statement, d: &mut DdlContext<'_>) -> Result<St
         Statement::CreateIndex(create) => syntax::is_only(&create.table_name),
         _ => false,
     };
+    Box::pin(trigger::follow(d)).await?;
     Box::pin(partition::follow(d, &before, only)).await?;
     Box::pin(rule::follow(d, &before)).await?;
     Ok(tag)

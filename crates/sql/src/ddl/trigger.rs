@@ -68,6 +68,37 @@ pub(super) async fn remove(
     put(d, table)
 }
 
+/// To be called after a definition, which may have dropped what a trigger names in FROM.
+pub(super) async fn follow(d: &mut DdlContext<'_>) -> Result<()> {
+    for (table, trigger) in d.catalog.orphaned_triggers(d.database) {
+        remove(d, table, trigger).await?;
+    }
+    Ok(())
+}
+
+/// The relation in FROM, which is kept from being dropped meanwhile.
+async fn referenced(
+    d: &mut DdlContext<'_>,
+    table: &Table,
+    create: &CreateTrigger,
+) -> Result<Option<ObjectId>> {
+    let Some(name) = &create.referenced else {
+        return Ok(None);
+    };
+    let (schema, name) = object_name(d, name)?;
+    let found = d.require(schema.as_deref(), &name)?;
+    d.rights()
+        .require_on(found.oid(), const { Privileges::of("t") })?;
+    if d.catalog.is_temporary_schema(found.schema()) && found.schema() != table.schema {
+        return Err(
+            Error::unsupported("a temporary table in FROM of a permanent table's trigger")
+                .hint("Leave out FROM."),
+        );
+    }
+    d.refresh(found.oid(), LockMode::Share).await?;
+    Ok(Some(d.require(schema.as_deref(), &name)?.oid()))
+}
+
 /// The object id of a trigger's function, which is kept from being dropped meanwhile.
 async fn function_of(d: &mut DdlContext<'_>, create: &CreateTrigger) -> Result<ObjectId> {
     let function = RoutineName {
@@ -127,6 +158,7 @@ async fn define(
         old_table: create.old_table.as_ref().map(ident),
         new_table: create.new_table.as_ref().map(ident),
         is_constraint: create.is_constraint,
+        referenced_table: referenced(d, table, create).await?,
         deferred: create.deferred,
         enabled: Enabled::Origin,
         comment: None,

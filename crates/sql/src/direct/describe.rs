@@ -26,7 +26,12 @@ impl DirectQuery {
         let (Source::Table { path, .. }, true) = (&self.source, self.locks_rows()) else {
             return Ok(self.explain());
         };
-        let chosen = path.cheapest(self.wanted(params, ctx)?, params, ctx).await;
+        // A generic plan does not know its LIMIT.
+        let wanted = self.wanted(params, ctx).unwrap_or(super::rivals::Wanted {
+            order: &self.order,
+            rows: None,
+        });
+        let chosen = path.cheapest(wanted, params, ctx).await;
         let source = match &chosen.paths[..] {
             _ if self.order.is_empty() => return Ok(self.over(chosen.explain(), None)),
             [only] if only.gives_order(&self.order) => chosen.explain(),

@@ -55,6 +55,7 @@ pub(crate) use enums::ENUM_RANGE;
 pub(crate) use json::to_jsonb;
 pub(crate) use packed::search::has_stop_words;
 pub(crate) use packed::search::rewrite::BY_QUERY as REWRITE_BY_QUERY;
+pub(crate) use packed::search::statistics::ROUTINES as WORD_STATISTICS;
 
 use crate::context::StatementContext;
 use datafusion::arrow::array::ArrayRef;

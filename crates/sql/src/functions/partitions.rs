@@ -4,9 +4,11 @@ use super::catalog_functions::object_at;
 use super::define::*;
 use super::{Registry, Volatility};
 use crate::catalog::descriptor::ObjectId;
+use crate::catalog::partitions::Strategy;
 use crate::catalog::{Catalog, Relation};
+use crate::context::StatementContext;
 use crate::pg_catalog::partitions::key_definition;
-use crate::pg_catalog::with_types;
+use crate::pg_catalog::{partition_constraints, with_types};
 use std::sync::Arc;
 use types::{Array, Datum, Result, SqlType};
 
@@ -20,6 +22,15 @@ pub(super) fn register(registry: &mut Registry) {
             .map(|it| with_types(ctx, &it));
         shown.map_or(Ok(Datum::Null), text_datum)
     });
+    d.strict("pg_get_partition_constraintdef(oid) text", |ctx, args| {
+        let table = ctx.catalog.table(object_at(ctx, args, 0)?);
+        let shown = table.and_then(|it| partition_constraints::definition(ctx, it));
+        shown.map_or(Ok(Datum::Null), |it| text_datum(with_types(ctx, &it)))
+    });
+    d.nullable(
+        "satisfies_hash_partition(oid, int4, int4, variadic any) bool",
+        satisfies_hash,
+    );
     d.strict("pg_partition_root(regclass) regclass", |ctx, args| {
         Ok(ancestors(&ctx.catalog, object_at(ctx, args, 0)?)
             .pop()
@@ -85,6 +96,38 @@ pub(super) fn register(registry: &mut Registry) {
             )
         },
     );
+}
+
+/// `args`: the partitioned table, a modulus, a remainder, and the values of the keys.
+fn satisfies_hash(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
+    let [
+        Datum::Oid(table),
+        Datum::Int4(modulus),
+        Datum::Int4(remainder),
+        values @ ..,
+    ] = args
+    else {
+        return Ok(Datum::Bool(false));
+    };
+    if !(0..*modulus).contains(remainder) {
+        return Err(invalid(
+            "remainder for hash partition must be at least zero and less than modulus",
+        ));
+    }
+    let partitioning = ctx
+        .catalog
+        .table(*table)
+        .and_then(|it| it.partitioning.as_ref());
+    let Some(partitioning) = partitioning.filter(|it| it.strategy == Strategy::Hash) else {
+        return Err(invalid(format!(
+            "relation {table} is not a hash partitioned table"
+        )));
+    };
+    let hash =
+        super::hashes::partition_hash(values).filter(|_| values.len() == partitioning.keys.len());
+    let hash =
+        hash.ok_or_else(|| invalid("the values provided do not match the partition keys"))?;
+    Ok(Datum::Bool(hash % *modulus as u64 == *remainder as u64))
 }
 
 fn set(element: SqlType, values: impl Iterator<Item = Datum>) -> Result<Datum> {

@@ -34,6 +34,9 @@ pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Resu
         let own = (PG_TRIGGER, trigger.oid);
         rows.on(own, (PG_CLASS, relation), 'a')?;
         rows.on_columns(own, relation, &trigger.columns, 'n')?;
+        if let Some(referenced) = trigger.referenced_table {
+            rows.on(own, (PG_CLASS, referenced), 'a')?;
+        }
         if trigger.is_constraint {
             rows.on((PG_CONSTRAINT, trigger.oid), own, 'i')?;
         }

@@ -3,11 +3,11 @@
 use super::definitions::RowBuilder;
 use super::expression_text;
 use super::keyed::Listing;
-use super::value::{bool, character, int2_array, oid, text};
+use super::value::{array, bool, character, int2_array, oid, text};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::*;
 use crate::catalog::inheritance::Part;
-use types::{Datum, Result, Row};
+use types::{Datum, Result, Row, SqlType};
 
 fn action_code(action: ReferentialAction) -> Datum {
     character(match action {
@@ -21,6 +21,28 @@ fn action_code(action: ReferentialAction) -> Datum {
 
 fn numbers(positions: &[usize]) -> Datum {
     int2_array(positions.iter().map(|position| (position + 1) as i16))
+}
+
+/// 0 stands for an operator that `pg_operator` does not list.
+fn exclusion_operators(table: &Table, index: &Index) -> Datum {
+    let Some(exclusion) = index.exclusion() else {
+        return Datum::Null;
+    };
+    let operators = index
+        .columns
+        .iter()
+        .zip(&exclusion.operators)
+        .map(|(column, symbol)| {
+            let sql_type = match &column.key {
+                IndexKey::Column(position) => &table.columns[*position].sql_type,
+                IndexKey::Expression(_, sql_type) => sql_type,
+            };
+            oid(super::lesser::operator_of(symbol, sql_type).unwrap_or(0))
+        });
+    array(
+        SqlType::Oid,
+        exclusion.as_written(&Vec::from_iter(operators)),
+    )
 }
 
 /// The index that makes a foreign key's referenced columns unique.
@@ -123,6 +145,7 @@ pub fn pg_constraint(ctx: &Listing<'_>) -> Result<Vec<Row>> {
                     ("condeferred", bool(index.deferral() == Some(true))),
                     ("conindid", oid(index.oid)),
                     ("conkey", int2_array(columns)),
+                    ("conexclop", exclusion_operators(table, index)),
                 ],
             )?;
         }

@@ -45,6 +45,23 @@ pub(super) fn all(ctx: &StatementContext) -> &[Lesser] {
     ctx.catalog.lesser_objects(database(ctx))
 }
 
+/// The built-in operator for two values of a type, if `pg_operator` lists it.
+pub(super) fn operator_of(symbol: &str, sql_type: &SqlType) -> Option<u32> {
+    const INET: u32 = 869;
+    const ANY_RANGE: u32 = 3831;
+    const ANY_MULTIRANGE: u32 = 4537;
+    let operand = match sql_type.category() {
+        'R' if types::packed::range::is_range(sql_type) => ANY_RANGE,
+        'R' => ANY_MULTIRANGE,
+        'I' => INET,
+        _ => super::operator_classes::input_for(&sql_type.uncollated()),
+    };
+    let found = BUILT_IN
+        .iter()
+        .find(|(_, own, types)| *own == symbol && *types == [operand; 2]);
+    found.map(|(oid, ..)| *oid)
+}
+
 pub fn pg_operator(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_operator")?;
     out.rows = definitions::pg_operator(ctx)?;

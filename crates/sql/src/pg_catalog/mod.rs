@@ -22,6 +22,7 @@ pub mod keywords;
 pub(crate) mod lesser;
 pub mod names;
 pub mod operator_classes;
+pub(crate) mod partition_constraints;
 pub mod partitions;
 pub(crate) mod policies;
 pub(crate) mod prepared_transactions;

@@ -64,13 +64,18 @@ pub fn by_name(method: u32, name: &str) -> Option<&'static OperatorClass> {
         .find(|class| class.method == method && class.name == name)
 }
 
-pub fn default_for(method: u32, sql_type: &SqlType) -> Option<&'static OperatorClass> {
-    let input = match sql_type {
+/// The type whose operators serve this one.
+pub(super) fn input_for(sql_type: &SqlType) -> u32 {
+    match sql_type {
         SqlType::Array(_) => ANY_ARRAY,
         SqlType::Enum(_) => ANY_ENUM,
         SqlType::Varchar(_) => SqlType::Text.oid(),
         other => other.oid(),
-    };
+    }
+}
+
+pub fn default_for(method: u32, sql_type: &SqlType) -> Option<&'static OperatorClass> {
+    let input = input_for(sql_type);
     CLASSES
         .iter()
         .find(|class| class.method == method && class.is_default && class.input == input)

@@ -179,11 +179,15 @@ pub fn bound_definition(ctx: &StatementContext, table: &Table) -> Option<String>
     })
 }
 
-fn literal(ctx: &StatementContext, edge: &[u8], sql_type: &SqlType) -> String {
+pub(super) fn value_at(mut edge: &[u8], sql_type: &SqlType) -> Datum {
+    key::decode(&mut edge, sql_type, false).unwrap_or(Datum::Null)
+}
+
+pub(super) fn literal(ctx: &StatementContext, edge: &[u8], sql_type: &SqlType) -> String {
     let value = match edge {
         MINVALUE => return "MINVALUE".into(),
         MAXVALUE => return "MAXVALUE".into(),
-        mut value => key::decode(&mut value, sql_type, false).unwrap_or(Datum::Null),
+        _ => value_at(edge, sql_type),
     };
     let shown = || value.to_text(sql_type, &format_context(&ctx.settings));
     match &value {

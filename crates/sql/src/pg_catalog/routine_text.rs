@@ -265,6 +265,11 @@ pub fn trigger_definition(
         trigger.timing.name(),
         events.collect::<Vec<_>>().join(" OR ")
     );
+    if let Some(it) = trigger.referenced_table.and_then(|it| as_table(ctx, it)) {
+        let (catalog, settings) = (&ctx.catalog, &ctx.settings);
+        text += " FROM ";
+        text += &deparse::shown_name(catalog, settings, it.database, it.schema, &it.name, it.oid);
+    }
     text += match trigger.deferred {
         Some(true) => " DEFERRABLE INITIALLY DEFERRED",
         Some(false) => " DEFERRABLE INITIALLY IMMEDIATE",

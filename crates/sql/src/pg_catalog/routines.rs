@@ -258,6 +258,7 @@ pub fn pg_trigger(ctx: &StatementContext) -> Result<Vec<Row>> {
                 "tgconstraint",
                 oid(if it.is_constraint { it.oid } else { 0 }),
             ),
+            ("tgconstrrelid", oid(it.referenced_table.unwrap_or(0))),
             ("tgdeferrable", bool(it.deferred.is_some())),
             ("tginitdeferred", bool(it.deferred == Some(true))),
             ("tgnargs", int2(it.arguments.len())),

@@ -145,7 +145,8 @@ pub fn pg_settings(ctx: &StatementContext) -> Result<Vec<Row>> {
         } else {
             "user"
         };
-        let changed = value != definition.default;
+        let reset = ctx.effects.reset_value(definition.name);
+        let (reset, source) = reset.unwrap_or_else(|| (definition.default.into(), "default"));
         out.push(&[
             ("name", text(settings_table::display_name(definition.name))),
             ("setting", text(&value)),
@@ -155,10 +156,13 @@ pub fn pg_settings(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("short_desc", text("")),
             ("context", text(context)),
             ("vartype", text(kind)),
-            ("source", text(if changed { "session" } else { "default" })),
+            (
+                "source",
+                text(if value == reset { source } else { "session" }),
+            ),
             ("enumvals", values),
             ("boot_val", text(definition.default)),
-            ("reset_val", text(definition.default)),
+            ("reset_val", text(&reset)),
             ("pending_restart", bool(false)),
         ])?;
     }

@@ -8,7 +8,7 @@ use types::{Error, SqlType};
 
 /// A feature, and the functions with which its use begins.
 const FUNCTIONS: &[(&str, &str)] = &[
-    ("full-text search", "ts_stat ts_debug ts_parse"),
+    ("full-text search", "ts_debug ts_parse"),
     (
         "asking for a transaction by its id",
         "pg_xact_status txid_status pg_xact_commit_timestamp",

@@ -49,6 +49,7 @@ impl Binder<'_> {
         let within = schema.last().map(String::as_str);
         let built_in = crate::pg_catalog::routines::built_in()
             .chain([&*crate::functions::REWRITE_BY_QUERY])
+            .chain(crate::functions::WORD_STATISTICS.iter())
             .chain(crate::functions::xml_rows::ROUTINES.iter())
             .filter(|it| it.name == *name && matches!(within, None | Some("pg_catalog")));
         let mut routines: Vec<_> = built_in.cloned().collect();

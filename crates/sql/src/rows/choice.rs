@@ -353,6 +353,7 @@ impl RowPlans {
         if request.ctx.settings.executor == Executor::DataFusion {
             Some("phantom.executor set to datafusion")
         } else if request.params.len() < request.query.parameter_types.len()
+            && request.purpose != Purpose::Explain
             || request.params.iter().any(is_large)
         {
             Some("large or missing parameters")
@@ -386,7 +387,8 @@ impl RowPlans {
         let planner = |runs_bodies| Planner {
             runs_bodies,
             ctx,
-            params: &request.params[..types.len()],
+            // A generic plan has none.
+            params: request.params.get(..types.len()).unwrap_or_default(),
             statistics: &statistics,
             catalogs: given.catalogs,
             made: Default::default(),

@@ -40,7 +40,7 @@ impl Plan {
     /// Whether these parameters allow just the indexes that those did which it was made for.
     pub fn fits(&self, params: &[Datum], ctx: &StatementContext) -> bool {
         let mut assumed = self.assumed.iter();
-        assumed.all(|it| it.holds(&params[..self.parameters], ctx))
+        assumed.all(|it| it.holds(params.get(..self.parameters).unwrap_or_default(), ctx))
     }
 }
 

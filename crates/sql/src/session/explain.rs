@@ -25,6 +25,16 @@ pub(super) fn columns(options: ExplainOptions) -> Arc<[ResultColumn]> {
     }
 }
 
+impl Prepared {
+    /// How many parameters must have values. A generic plan is made without any.
+    pub(super) fn values_needed(&self) -> usize {
+        match &self.statement {
+            Statement::Explain { options, .. } if options.generic => 0,
+            _ => self.parameter_types.len(),
+        }
+    }
+}
+
 impl Session {
     pub(super) async fn run_explain(
         &mut self,
@@ -43,12 +53,15 @@ impl Session {
                 )
             }
         };
-        params.resize(
-            params.len().max(prepared.parameter_types.len()),
-            Datum::Null,
-        );
+        match options.generic && !matches!(statement, Statement::Execute { .. }) {
+            true => params.clear(),
+            false => params.resize(
+                params.len().max(prepared.parameter_types.len()),
+                Datum::Null,
+            ),
+        }
         let mut explanation = Box::pin(self.planned(&prepared, &params, options)).await?;
-        let own = prepared.parameter_types.len();
+        let own = prepared.parameter_types.len().min(params.len());
         let results = prepared.columns.clone().unwrap_or_default();
         if options.analyze {
             let whole = match statement {
@@ -172,13 +185,19 @@ impl Session {
             }
             (Choice::Rows { plan, .. }, _) => Ok((*plan, Some(format!("rows ({why})")))),
             _ => {
-                let (rest, inputs) = request.explain_subplans(false).await?;
-                let query = rest.as_ref().unwrap_or(query);
-                let state = runtime.query_state(&ctx, query, params, &Arc::default());
-                let plan = runtime.physical_plan(query, params, &state).await?;
-                let text = displayable(plan.as_ref())
-                    .indent(options.verbose)
-                    .to_string();
+                let (text, inputs) = if params.len() < query.parameter_types.len() {
+                    // DataFusion makes a physical plan only for values.
+                    (query.plan.display_indent().to_string(), Vec::new())
+                } else {
+                    let (rest, inputs) = request.explain_subplans(false).await?;
+                    let query = rest.as_ref().unwrap_or(query);
+                    let state = runtime.query_state(&ctx, query, params, &Arc::default());
+                    let plan = runtime.physical_plan(query, params, &state).await?;
+                    let text = displayable(plan.as_ref())
+                        .indent(options.verbose)
+                        .to_string();
+                    (text, inputs)
+                };
                 let notes = text.lines().map(str::to_string).collect();
                 let plan = PlanNode {
                     estimated,

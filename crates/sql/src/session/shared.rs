@@ -351,6 +351,10 @@ impl SessionEffects for Effects {
         self.shared.settings.lock().get(name)
     }
 
+    fn reset_value(&self, name: &str) -> Option<(String, &'static str)> {
+        self.shared.settings.lock().reset_value(name)
+    }
+
     fn shown_setting(&self, name: &str) -> Option<String> {
         if let Some(own) = self.shared.modes.shown(name) {
             return Some(own.to_string());

@@ -122,7 +122,7 @@ impl Session {
                 }
             }
         };
-        if !prepared.parameter_types.is_empty() && params.is_empty() {
+        if prepared.values_needed() > 0 && params.is_empty() {
             self.fail();
             return Err(Error::new(
                 types::SqlState::UNDEFINED_PARAMETER,

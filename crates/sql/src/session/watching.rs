@@ -418,6 +418,7 @@ const SHOWN: ExplainOptions = ExplainOptions {
     costs: true,
     timing: false,
     summary: false,
+    generic: false,
 };
 
 /// The plan that has just run. Nothing is planned for this.

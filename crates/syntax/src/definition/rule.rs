@@ -33,7 +33,7 @@ pub struct CreateRule {
     pub event: Event,
     pub when: Option<Expr>,
     pub is_instead: bool,
-    /// INSERT, UPDATE, DELETE and NOTIFY. None: NOTHING.
+    /// SELECT, INSERT, UPDATE, DELETE and NOTIFY. None: NOTHING.
     pub actions: Vec<ast::Statement>,
 }
 
@@ -124,11 +124,11 @@ impl Parser<'_> {
     }
 
     fn rule_action(&mut self) -> Result<ast::Statement> {
+        if self.at(K::With) {
+            return Err(Error::unsupported("WITH as the action of a rule").hint("Use a trigger."));
+        }
         if self.at_query_or_paren() {
-            return Err(
-                Error::unsupported("a query or WITH as the action of a rule")
-                    .hint("Use a trigger."),
-            );
+            return self.query().map(ast::Statement::Query);
         }
         if !self.at_any(&[K::Insert, K::Update, K::Delete, K::Notify]) {
             return Err(self.unexpected());

@@ -25,6 +25,8 @@ pub enum TriggerChange {
 pub struct CreateTrigger {
     pub or_replace: bool,
     pub is_constraint: bool,
+    /// FROM, of a constraint trigger.
+    pub referenced: Option<ObjectName>,
     /// Of one that is DEFERRABLE: whether it is INITIALLY DEFERRED.
     pub deferred: Option<bool>,
     pub timing: Timing,
@@ -83,6 +85,9 @@ impl Parser<'_> {
         let (events, columns) = self.trigger_events()?;
         self.expect(K::On)?;
         let relation = self.qualified_name()?;
+        let referenced = (is_constraint && self.eat(K::From))
+            .then(|| self.qualified_name())
+            .transpose()?;
         let deferred = if is_constraint {
             self.trigger_deferral()?
         } else {
@@ -135,6 +140,7 @@ impl Parser<'_> {
         let create = CreateTrigger {
             or_replace,
             is_constraint,
+            referenced,
             deferred,
             timing,
             events,
@@ -185,11 +191,6 @@ impl Parser<'_> {
     }
 
     fn trigger_deferral(&mut self) -> Result<Option<bool>> {
-        if self.at(K::From) {
-            return Err(types::Error::unsupported(
-                "CREATE CONSTRAINT TRIGGER … FROM",
-            ));
-        }
         let mut deferred = None;
         loop {
             if self.eat(K::Deferrable) {

@@ -179,6 +179,15 @@ async fn define(
     };
     // The name of a user's function may also be that of a built-in one, which the call means.
     let rule = checked(true).or_else(|_| checked(false))?;
+    if create
+        .actions
+        .iter()
+        .any(|it| matches!(it, ast::Statement::Query(_)))
+    {
+        d.notice(format!(
+            "the rows of a query in rule \"{name}\" are not sent to clients"
+        ));
+    }
     for oid in &rule.depends_on {
         d.refresh(*oid, txn::kv::LockMode::Share).await?;
     }

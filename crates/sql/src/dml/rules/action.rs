@@ -63,8 +63,7 @@ pub(super) fn joined(
     let relation = source.relation(&images.used)?;
     let (from, selection) = match &mut action {
         ast::Statement::Insert(insert) => {
-            let select = plain_select(insert)?;
-            refuse_star(&select.projection)?;
+            let select = plain_select(insert.source.as_deref_mut())?;
             (&mut select.from, &mut select.selection)
         }
         ast::Statement::Update(update) => {
@@ -82,6 +81,27 @@ pub(super) fn joined(
     from.insert(0, relation);
     *selection = all_of(selection.take().into_iter().chain(condition));
     Ok(action)
+}
+
+/// The same for an action that is a query.
+pub(super) fn joined_query(
+    source: &Source<'_>,
+    rule: &Rule,
+    mut query: ast::Query,
+) -> Result<ast::Query> {
+    if !query.locks.is_empty() {
+        return Err(
+            Error::unsupported("a query that locks rows as the action of a rule")
+                .hint("Use a trigger."),
+        );
+    }
+    let mut images = Images::new(source);
+    images.replace(&mut query)?;
+    let condition = images.condition(rule)?;
+    let select = plain_select(Some(&mut query))?;
+    select.from.insert(0, source.relation(&images.used)?);
+    select.selection = all_of(select.selection.take().into_iter().chain(condition));
+    Ok(query)
 }
 
 /// A query of the rows that a rule is for.
@@ -397,17 +417,18 @@ impl VisitorMut for Images<'_> {
     }
 }
 
-fn plain_select(insert: &mut ast::Insert) -> Result<&mut ast::Select> {
-    let mut body = insert.source.as_mut().map(|it| &mut *it.body);
+fn plain_select(query: Option<&mut ast::Query>) -> Result<&mut ast::Select> {
+    let mut body = query.map(|it| &mut *it.body);
     loop {
         match body {
             Some(ast::SetExpr::Query(inner)) => body = Some(&mut *inner.body),
             Some(ast::SetExpr::Select(select)) if !select.projection.is_empty() => {
+                refuse_star(&select.projection)?;
                 return Ok(&mut **select);
             }
             _ => {
                 return Err(Error::unsupported(
-                    "an INSERT of several rows of VALUES, of defaults alone or of a set operation as the action of a rule",
+                    "a list of VALUES, an INSERT of defaults alone or a set operation as the action of a rule",
                 ));
             }
         }

@@ -77,11 +77,17 @@ pub(crate) fn check(planner: &Planner<'_>, table: &Arc<Table>, rule: &Rule) -> R
     );
     planner.query(&action::condition_alone(&source, rule)?, declared)?;
     for text in &rule.body {
-        let action = syntax::rule::action(text)?;
-        if matches!(action, ast::Statement::NOTIFY { .. }) {
-            continue;
-        }
-        let action = action::joined(&source, rule, action, true)?;
+        let action = match syntax::rule::action(text)? {
+            ast::Statement::NOTIFY { .. } => continue,
+            ast::Statement::Query(query) => {
+                match planner.query(&action::joined_query(&source, rule, *query)?, declared) {
+                    Err(error) if error.state == SqlState::INSUFFICIENT_PRIVILEGE => {}
+                    planned => declared.extend(planned?.parameter_types.iter().cloned().map(Some)),
+                }
+                continue;
+            }
+            change => action::joined(&source, rule, change, true)?,
+        };
         let for_later = [
             SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
             SqlState::INSUFFICIENT_PRIVILEGE,
@@ -205,11 +211,11 @@ fn plan_action(
             let query = syntax::query(&format!(
                 "SELECT pg_catalog.pg_notify({channel}, {payload})"
             ))?;
-            return Ok(Step {
-                work: Work::Notify(Box::new(planner.query(&query, &[])?)),
-                counts: false,
-                returns: false,
-            });
+            return Ok(Step::query("Notify", planner.query(&query, &[])?));
+        }
+        ast::Statement::Query(query) => {
+            let query = action::joined_query(source, rule, *query)?;
+            return Ok(Step::query("Result", planner.query(&query, declared)?));
         }
         change => action::joined(source, rule, change, original.returning.is_some())?,
     };

@@ -31,7 +31,8 @@ pub(super) enum Work {
     /// The plan that has the steps.
     Original,
     Change(Box<DmlPlan>),
-    Notify(Box<AnalyzedQuery>),
+    /// One that runs for its effects, with what EXPLAIN calls it.
+    Query(&'static str, Box<AnalyzedQuery>),
 }
 
 impl Step {
@@ -40,6 +41,14 @@ impl Step {
         counts: true,
         returns: true,
     };
+
+    pub fn query(kind: &'static str, query: AnalyzedQuery) -> Step {
+        Step {
+            work: Work::Query(kind, Box::new(query)),
+            counts: false,
+            returns: false,
+        }
+    }
 }
 
 impl Rewritten {
@@ -47,9 +56,13 @@ impl Rewritten {
     pub(super) fn around(mut plan: DmlPlan, steps: Vec<Step>) -> DmlPlan {
         let mut lock_keys = BTreeSet::new();
         for step in &steps {
-            if let Work::Change(action) = &step.work {
-                lock_keys.extend(action.lock_keys().map(<[u8]>::to_vec));
-                plan.tables.extend(&action.tables);
+            match &step.work {
+                Work::Original => {}
+                Work::Query(_, query) => plan.tables.extend(&query.tables),
+                Work::Change(action) => {
+                    lock_keys.extend(action.lock_keys().map(<[u8]>::to_vec));
+                    plan.tables.extend(&action.tables);
+                }
             }
         }
         plan.tables.sort_unstable();
@@ -68,7 +81,7 @@ impl Rewritten {
             all.over(match &step.work {
                 Work::Original => plan.explain_own(),
                 Work::Change(action) => action.explain(),
-                Work::Notify(_) => PlanNode::new("Notify"),
+                Work::Query(kind, _) => PlanNode::new(kind),
             })
         })
     }
@@ -99,10 +112,10 @@ impl Rewritten {
                             false => done,
                         }
                     }
-                    Work::Notify(query) => {
-                        let mut rows = Rows::of(query, &[], &ctx, txn, runtime).await?;
+                    Work::Query(_, query) => {
+                        let mut rows = Rows::of(query, params, &ctx, txn, runtime).await?;
                         while rows.next().await?.is_some() {}
-                        continue;
+                        DmlResult::default()
                     }
                 };
                 result.deferred.append(std::mem::take(&mut done.deferred));

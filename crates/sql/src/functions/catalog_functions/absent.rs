@@ -5,9 +5,7 @@ use super::*;
 /// Functions about kinds of objects that do not exist here: their answer is NULL.
 pub(super) fn absent(to: &mut Register<'_>) {
     let null: Evaluate = |_, _| Ok(Datum::Null);
-    for name in ["pg_get_partition_constraintdef", "pg_tablespace_location"] {
-        to.add(name, &[Oid], Text, null);
-    }
+    to.add("pg_tablespace_location", &[Oid], Text, null);
     to.add("pg_relation_filepath", &[Regclass], Text, null);
 
     to.add(

@@ -2,7 +2,9 @@
 
 use super::{Kind, Part, Place, Writer};
 use crate::ddl::quote_ident;
+use crate::functions::{ArgType, Registry};
 use crate::query::names::{fold, is_bare_function, object_name};
+use crate::query::overload::choose;
 use crate::query::predicates::symmetric_bound;
 use sqlparser::ast::{Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Value};
 use types::SqlType;
@@ -250,6 +252,9 @@ impl Writer<'_> {
                 (name.to_uppercase(), None, None)
             }
             _ => {
+                if schema.is_none() {
+                    decide_texts(&name, &mut arguments);
+                }
                 // Beside a `citext`, a text would mean another function.
                 let is_citext = first
                     .as_ref()
@@ -275,5 +280,29 @@ impl Writer<'_> {
         let arguments: Vec<String> = arguments.collect();
         let text = format!("{name}({})", arguments.join(", "));
         Some(Part::new(Kind::Simple, text, returned))
+    }
+}
+
+/// Gives string constants their type where a built-in function takes them as `text`. The other arguments must fit it as they are:
+/// else the call may mean a user's function of that name.
+fn decide_texts(name: &str, arguments: &mut [Part]) {
+    let given = arguments.iter().map(|it| match it.undecided {
+        true => Some(SqlType::Unknown),
+        false => it.sql_type.clone(),
+    });
+    let Some(given) = given.collect::<Option<Vec<_>>>() else {
+        return;
+    };
+    let Ok(Some(chosen)) = choose(Registry::built_in().overloads(name), &given, false) else {
+        return;
+    };
+    let mut pairs = given.iter().zip(&chosen.arguments);
+    if !pairs.all(|(own, taken)| *own == SqlType::Unknown || own.same_base(taken)) {
+        return;
+    }
+    for (argument, taken) in arguments.iter_mut().zip(&chosen.function.arguments) {
+        if argument.undecided && matches!(taken, ArgType::Exact(SqlType::Text)) {
+            *argument = Part::constant(&argument.text, &SqlType::Text);
+        }
     }
 }

@@ -430,7 +430,7 @@ impl<'s> Frame<'s> {
             };
         self.leave_statement();
         let mut prepared = prepared.map_err(|error| self.within(error, text))?;
-        if prepared.parameter_types.len() > declared.len() {
+        if prepared.values_needed() > declared.len() {
             return Err(Error::new(
                 SqlState::UNDEFINED_PARAMETER,
                 format!("there is no parameter ${}", prepared.parameter_types.len()),

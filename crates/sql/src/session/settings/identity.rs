@@ -55,11 +55,11 @@ impl Settings {
         self.login = (role.oid, database);
         self.become_user(role, false);
         let (role, database) = (Some(role.oid), Some(database));
-        for (role, database) in [
-            (None, None),
-            (None, database),
-            (role, None),
-            (role, database),
+        for (role, database, source) in [
+            (None, None, "global"),
+            (None, database, "database"),
+            (role, None, "user"),
+            (role, database, "database user"),
         ] {
             for stored in catalog.stored_settings(role, database) {
                 // It was allowed when it was stored. One that is not valid any more must not lock the role out.
@@ -67,13 +67,14 @@ impl Settings {
                     tracing::warn!("the stored setting {} is ignored: {error}", stored.name);
                 }
             }
+            self.note_source(source);
         }
         for (name, value) in options {
             self.set(catalog, name, Some(value), false)?;
         }
         self.end_transaction(true);
         self.changed.clear();
-        self.system.set_at_login = std::mem::take(&mut self.system.set);
+        self.note_source("client");
         self.startup = (*self.values).clone();
         Ok(())
     }

@@ -15,8 +15,8 @@ pub(super) struct System {
     /// Those that the session has taken, and those that wait for it.
     taken: SystemValues,
     pub next: Option<SystemValues>,
-    /// The names that got a value at the login, and those that SET has given one since.
-    pub set_at_login: BTreeSet<String>,
+    /// The names that got a value at the login, each with its `source` in `pg_settings`, and those that SET has given one since.
+    pub set_at_login: BTreeMap<String, &'static str>,
     pub set: BTreeSet<String>,
 }
 
@@ -35,6 +35,25 @@ impl Settings {
         settings.values
     }
 
+    /// What RESET gives a setting and where that comes from, in the words of `pg_settings`; `None` if it is the default.
+    pub fn reset_value(&self, name: &str) -> Option<(String, &'static str)> {
+        let source = match self.system.set_at_login.get(name) {
+            Some(source) => *source,
+            None if self.system.taken.contains_key(name) => "configuration file",
+            None if super::identity::KEYS.contains(&name) => "override",
+            None => "command line",
+        };
+        Some((self.startup.get(name)?.clone(), source))
+    }
+
+    /// During the login: what was set since the last call came from there.
+    pub(super) fn note_source(&mut self, source: &'static str) {
+        let names = std::mem::take(&mut self.system.set).into_iter();
+        self.system
+            .set_at_login
+            .extend(names.map(|it| (it, source)));
+    }
+
     /// They hold from the next [`Settings::follow_system`].
     pub fn offer(&mut self, values: SystemValues) {
         self.system.next = Some(values);
@@ -47,7 +66,7 @@ impl Settings {
         };
         let old = std::mem::replace(&mut self.system.taken, Arc::clone(&new));
         for name in old.keys().chain(new.keys()) {
-            if self.system.set_at_login.contains(name) {
+            if self.system.set_at_login.contains_key(name) {
                 continue;
             }
             let value = new.get(name).cloned();

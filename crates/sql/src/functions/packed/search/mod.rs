@@ -18,6 +18,7 @@ mod matching;
 mod queries;
 mod rank;
 pub(in crate::functions) mod rewrite;
+pub(in crate::functions) mod statistics;
 pub(in crate::functions) mod words;
 
 pub(in crate::functions) use config::Config;
@@ -287,6 +288,9 @@ fn operators(d: &mut Definitions<'_>) {
         "tsquery_phrase(tsquery, tsquery, int4) tsquery",
         typed!(|a: TsQuery, b: TsQuery, distance: i32| a.join(phrase(distance)?, b)?),
     );
+    d.strict("ts_stat document(any) tsvector", |_, args| {
+        statistics::document(&args[0])
+    });
     d.strict("op !!u(tsquery) tsquery", typed!(|a: TsQuery| a.negated()?));
     d.strict(
         "ts_rewrite(tsquery, tsquery, tsquery) tsquery",
