@@ -120,6 +120,7 @@ pub mod returned;
 mod returned_values;
 pub mod routine_bodies;
 pub mod routine_calls;
+mod routine_conditions;
 mod routine_overloads;
 pub(crate) mod routine_permission;
 mod row_order;

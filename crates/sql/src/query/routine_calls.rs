@@ -4,6 +4,7 @@ use super::binder::{Binder, placeholder};
 use super::expressions::Site;
 use super::names::{fold, object_name};
 use super::returned::Surrounding;
+use super::routine_conditions::Inlined;
 use super::routine_overloads::Resolved;
 use super::scope::{Scope, Typed};
 use super::set_functions::SetColumns;
@@ -382,14 +383,18 @@ impl Binder<'_> {
                 "trigger functions can only be called as triggers",
             ));
         }
-        if let Some((body, is_immutable)) = self.inlined(&callee) {
+        if let Some(body) = self.inlined(&callee) {
             // As in PostgreSQL it is the body that counts then, so that an index can have the call.
-            let volatility = match is_immutable {
+            let volatility = match body.is_immutable {
                 true => Volatility::Immutable,
                 false => routine.volatility,
             };
             self.saw_volatility(volatility);
-            callee.evaluation = Evaluation::Inline(body);
+            let is_in_routine = self.planner.surrounding.variables.is_some();
+            if let Some(condition) = body.in_place(&callee, &arguments, is_in_routine) {
+                return Ok(condition);
+            }
+            callee.evaluation = Evaluation::Inline(body.compiled);
             return Ok(call_of(callee, volatility, arguments));
         }
         let is_constant = routine.volatility != Volatility::Volatile
@@ -458,9 +463,8 @@ impl Binder<'_> {
         Ok(call)
     }
 
-    /// The body of a function that is one expression of SQL and needs no session, and whether that is immutable. What is wrong
-    /// with a body is said when it runs.
-    fn inlined(&mut self, callee: &Callee) -> Option<(Scalar, bool)> {
+    /// The body of a function that is one expression of SQL and needs no session. What is wrong with a body is said when it runs.
+    fn inlined(&mut self, callee: &Callee) -> Option<Inlined> {
         let routine = &callee.routine;
         let mut within = self
             .planner
@@ -514,8 +518,13 @@ impl Binder<'_> {
         }
         let is_immutable =
             [binder.volatility, volatility(&body.expr)] == [Volatility::Immutable; 2];
-        let body = without_rows(&variables.renumbered(body.expr)?)?;
-        (!body.waits()).then_some((body, is_immutable))
+        let bound = variables.renumbered(body.expr)?;
+        let compiled = without_rows(&bound).filter(|it| !it.waits())?;
+        Some(Inlined {
+            bound,
+            compiled,
+            is_immutable,
+        })
     }
 }
 

@@ -26,6 +26,9 @@ use sqlparser::ast;
 use std::sync::Arc;
 use types::{Error, Result, SqlState, SqlType};
 
+/// The column that stands for an element of the array of ANY or ALL.
+pub(super) const ELEMENT: &str = "element#";
+
 /// An operator for operands of certain types.
 pub(super) struct UserOperator<'p> {
     own: &'p Lesser,
@@ -140,7 +143,7 @@ impl<'p> Binder<'p> {
         found: UserOperator<'p>,
         value: Typed,
     ) -> Result<Typed> {
-        let column = Expr::Column(Column::new_unqualified("element#"));
+        let column = Expr::Column(Column::new_unqualified(ELEMENT));
         let element = Typed::new(column, found.types[1].clone());
         self.apply_operator(found, vec![value, element])
     }
