@@ -10,7 +10,7 @@ use super::in_order::has_call;
 use super::routine_calls::volatility;
 use super::scope::Typed;
 use crate::direct::Scalar;
-use crate::functions::Volatility;
+use crate::functions::{ReturnType, Volatility};
 use crate::routines::Callee;
 use crate::walk::Walk;
 use datafusion::common::tree_node::Transformed;
@@ -85,30 +85,45 @@ impl Inlined {
 }
 
 /// Whether one term may be there to keep another from failing, as in `b <> 0 AND a / b > 1`. A call takes them in their order, and
-/// DataFusion need not. Overflow of a sum does not count.
+/// DataFusion need not. Overflow of a sum counts only behind a comparison with a constant, as in `a < 1000 AND a + 1 > b`.
 fn may_have_guard(body: &Scalar) -> bool {
-    const SAFE_OPERATORS: [&str; 5] = ["op +", "op -", "op &&", "op @>", "op <@"];
-    let mut may_fail = |part: &Scalar| match part {
+    let is_constant = |it: &Scalar| !it.any(&mut |part| matches!(part, Scalar::Parameter(_)));
+    let mut is_bound = |part: &Scalar| match part {
+        Scalar::Compare { left, right, .. } => is_constant(left) || is_constant(right),
+        _ => false,
+    };
+    body.any(&mut |part| match part {
+        Scalar::And(terms) | Scalar::Or(terms) | Scalar::Coalesce(terms) => {
+            let mut is_bounded = false;
+            terms.windows(2).any(|pair| {
+                is_bounded |= pair[0].any(&mut is_bound);
+                pair[1].any(&mut |it| may_fail(it, is_bounded && !is_constant(it)))
+            })
+        }
+        _ => false,
+    })
+}
+
+/// By itself, whatever its operands do.
+fn may_fail(part: &Scalar, overflow_counts: bool) -> bool {
+    match part {
         Scalar::Call {
             function,
             arguments,
             ..
-        } => {
-            function.callee.is_some()
-                || !(arguments.is_empty() || SAFE_OPERATORS.contains(&function.name))
-        }
+        } => match (function.name, &function.returns) {
+            ("op &&" | "op @>" | "op <@", _) => false,
+            ("op +" | "op -", ReturnType::Exact(sum)) => {
+                overflow_counts || !(sum.is_numeric() || sum.is_datetime())
+            }
+            _ => function.callee.is_some() || !arguments.is_empty(),
+        },
         Scalar::Cast { cast, .. } => {
             cast.rules.is_some()
                 || !(cast.to.is_string() || cast.from.is_integer() && cast.to == SqlType::Int8)
         }
         _ => false,
-    };
-    body.any(&mut |part| match part {
-        Scalar::And(terms) | Scalar::Or(terms) | Scalar::Coalesce(terms) => {
-            terms.iter().skip(1).any(|it| it.any(&mut may_fail))
-        }
-        _ => false,
-    })
+    }
 }
 
 /// Whether it is NULL if any of its parameters is.

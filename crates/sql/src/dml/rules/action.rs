@@ -89,7 +89,7 @@ pub(super) fn joined_query(
     rule: &Rule,
     mut query: ast::Query,
 ) -> Result<ast::Query> {
-    if !query.locks.is_empty() {
+    if !query.locks.is_empty() || crate::dml::locked_parts::locks_inside(&query) {
         return Err(
             Error::unsupported("a query that locks rows as the action of a rule")
                 .hint("Use a trigger."),
