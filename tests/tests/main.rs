@@ -24,6 +24,7 @@ mod numbers;
 mod outbox;
 mod overlaps;
 mod paths;
+mod polls;
 mod pools;
 mod pruning;
 mod queues;

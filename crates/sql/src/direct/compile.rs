@@ -10,6 +10,7 @@ use crate::catalog::descriptor::Table;
 use crate::context::StatementContext;
 use crate::functions::Volatility;
 use crate::pruning::Family;
+use crate::query::in_order::may_spare_slot;
 use crate::query::partitions::family_of;
 use crate::query::planner::{AnalyzedQuery, LockStrength};
 use crate::query::routine_bodies::takes_part_of_set;
@@ -33,6 +34,7 @@ pub fn compile_query(query: &AnalyzedQuery) -> Option<DirectQuery> {
         [] if query.volatility != Volatility::Volatile && takes_part_of_set(&query.plan) => {
             return None;
         }
+        [] if query.has_effects && may_spare_slot(&query.plan) => return None,
         [] => None,
         [one] => Some(RowLock {
             mode: match one.strength {

@@ -11,6 +11,7 @@ use super::writer::Writer;
 use crate::context::StatementContext;
 use crate::query::Runtime;
 use crate::query::planner::AnalyzedQuery;
+use crate::streams::taken::Mark;
 use txn::kv::{Key, LockMode};
 use txn::{KeySet, LockedRow};
 use types::{Datum, Error, Result, Row, SqlState};
@@ -36,6 +37,7 @@ impl JoinSearch<'_> {
         params: &[Datum],
     ) -> Result<Found> {
         let mut ctx = writer.ctx.clone();
+        let mut taken = Mark::before(&ctx, self.query.has_effects);
         for _ in 0..=MAX_RESTARTS {
             let found = self.find(writer, &ctx, runtime, params).await?;
             if self.lock(writer, &ctx, &found).await? {
@@ -45,6 +47,7 @@ impl JoinSearch<'_> {
                 break;
             }
             ctx.view.at = writer.txn.read_timestamp()?;
+            taken.repeat();
         }
         Err(Error::new(
             SqlState::SERIALIZATION_FAILURE,

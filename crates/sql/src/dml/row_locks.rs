@@ -25,6 +25,7 @@ use crate::query::coerce::CastContext;
 use crate::query::planner::{AnalyzedQuery, LockStrength, LockWait, Planner};
 use crate::response::{ResultColumn, RowSource};
 use crate::rows::Outcome;
+use crate::streams::taken::Mark;
 use crate::table_codec::row_lock_error;
 use crate::walk::Walk;
 use changed::Groups;
@@ -235,6 +236,7 @@ impl TracedQuery {
                 params: params.to_vec(),
                 ctx: ctx.clone(),
                 later,
+                taken: Mark::before(ctx, self.query.has_effects),
             },
             skip,
             left,
@@ -279,6 +281,7 @@ struct Run {
     ctx: StatementContext,
     /// Statements after that of `ctx` read rows.
     later: bool,
+    taken: Mark,
 }
 
 impl TracedRows {

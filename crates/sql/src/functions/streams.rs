@@ -33,6 +33,12 @@ pub(crate) const WITH_EFFECTS: [&str; 3] = [
     "set pg_logical_slot_get_binary_changes",
 ];
 
+impl ScalarFunction {
+    pub(crate) fn acts_on_streams(&self) -> bool {
+        WITH_EFFECTS.contains(&self.name)
+    }
+}
+
 pub(super) fn register(registry: &mut Registry) {
     register_polls(registry);
     of_catalog(&mut Definitions::new(registry, Volatility::Stable));

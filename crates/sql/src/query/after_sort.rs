@@ -10,7 +10,7 @@
 
 use super::binder::Binder;
 use super::errors::from_datafusion;
-use super::in_order::{changes_settings, has_call};
+use super::in_order::{changes_settings, has_call, reads_settings};
 use super::nested::{contains_subquery, subquery_in};
 use crate::functions::{ScalarFunction, Volatility};
 use crate::walk::Walk;
@@ -76,8 +76,7 @@ impl Binder<'_> {
         order: &[SortExpr],
         above: &mut [Expr],
     ) -> Result<bool> {
-        let may_read_settings =
-            |it: &Expr| contains_subquery(it) || has_call(it, |it| it.name == "current_setting");
+        let may_read_settings = |it: &Expr| contains_subquery(it) || has_call(it, reads_settings);
         // Those would no longer come after the calls that stand before them.
         if self.volatility != Volatility::Volatile
             || below

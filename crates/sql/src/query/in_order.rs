@@ -14,6 +14,9 @@
 //! A plan with one runs on one core.
 
 mod function;
+mod settings;
+
+pub(super) use settings::{changes_settings, reads_settings};
 
 use super::functions::FunctionUdf;
 use super::nested_function::{ListOf, SingleRow};
@@ -108,6 +111,11 @@ pub(super) fn for_copies(value: Typed) -> Typed {
     }) {
         return value;
     }
+    once(value)
+}
+
+/// The same value, computed in its turn and kept for the row.
+fn once(value: Typed) -> Typed {
     let function = ScalarFunction {
         evaluate: |_, arguments| Ok(arguments[0].clone()),
         ..crate::functions::signature("once(anyelement) anyelement", Volatility::Volatile)
@@ -123,7 +131,7 @@ pub(super) fn for_copies(value: Typed) -> Typed {
 /// count: the binder keeps their columns, and only those ([`blocking_items`]).
 pub(crate) fn has_effects(plan: &LogicalPlan) -> bool {
     plan_has_call(plan, |it| {
-        it.waits() && it.volatility == Volatility::Volatile && !it.blocks()
+        it.waits() && it.volatility == Volatility::Volatile && !it.blocks() || settings::sets(it)
     })
 }
 
@@ -208,6 +216,18 @@ pub(super) fn may_end_early(plan: &LogicalPlan) -> bool {
     matches!(walked, Ok(TreeNodeRecursion::Stop))
 }
 
+/// Whether LIMIT 0 or a condition such as `1 = 0` may have to keep a query from taking changes out of a slot.
+pub(crate) fn may_spare_slot(plan: &LogicalPlan) -> bool {
+    let may_spare = |node: &LogicalPlan| {
+        let may_want_none = match node {
+            LogicalPlan::Filter(it) => !it.predicate.any_column_refs(),
+            other => matches!(other, LogicalPlan::Limit(_)),
+        };
+        Ok(may_want_none && plan_has_call(node, ScalarFunction::acts_on_streams))
+    };
+    plan.exists(may_spare).unwrap_or(false)
+}
+
 /// The physical plan, with such calls where they are waited for.
 pub(super) async fn physical_plan(
     plan: LogicalPlan,
@@ -228,7 +248,7 @@ pub(super) async fn physical_plan(
         .options_mut()
         .execution
         .target_partitions = 1;
-    optimised(&place(plan)?, &one_core).await
+    optimised(&place(settings::read_in_turn(plan)?)?, &one_core).await
 }
 
 async fn optimised(plan: &LogicalPlan, state: &SessionState) -> DfResult<Arc<dyn ExecutionPlan>> {
@@ -241,7 +261,7 @@ async fn optimised(plan: &LogicalPlan, state: &SessionState) -> DfResult<Arc<dyn
 
 /// Whether [`place`] has something to do.
 pub(super) fn is_needed(plan: &LogicalPlan) -> bool {
-    plan_has_call(plan, ScalarFunction::waits)
+    plan_has_call(plan, |it| it.waits() || settings::sets(it))
 }
 
 fn plan_has_call(plan: &LogicalPlan, test: fn(&ScalarFunction) -> bool) -> bool {
@@ -289,14 +309,14 @@ fn place(plan: LogicalPlan) -> DfResult<LogicalPlan> {
         }
         other => Ok(Transformed::no(other)),
     });
-    // The binder's copies of a subquery stay equal, so that it runs and takes its locks once.
+    // The binder's copies of a subquery stay equal, so that it runs and takes its locks or changes once.
     let mut locking: Vec<(usize, LogicalPlan, LogicalPlan)> = Vec::new();
     plan.data().and_then(|plan| {
         let placed = plan.transform_up_throughout(|node| {
             if !node.expressions().iter().any(has_waiting_call) {
                 return Ok(Transformed::no(node));
             }
-            let Some(site) = site_of_call(&node, ScalarFunction::blocks) else {
+            let Some(site) = site_of_call(&node, |it| it.blocks() || it.acts_on_streams()) else {
                 return place_node(node, &mut names).map(Transformed::yes);
             };
             if let Some((.., placed)) = locking.iter().find(|it| it.0 == site && it.1 == node) {
@@ -339,18 +359,10 @@ pub(super) fn columns_needed(
     Filter::try_new(condition, input).map(LogicalPlan::Filter)
 }
 
-pub(super) fn changes_settings(items: &[Expr]) -> bool {
-    items
-        .iter()
-        .any(|it| has_call(it, |call| call.name == "set_config"))
-}
-
 /// Which items of a select list are evaluated row after row: those with calls to wait for, and with them those that change
-/// settings, or read changed ones.
+/// settings.
 fn taking_turns(items: &[Expr]) -> Vec<bool> {
-    let is_of_settings = |it: &ScalarFunction| matches!(it.name, "set_config" | "current_setting");
-    let changes_settings = changes_settings(items);
-    let takes_turn = |it| has_waiting_call(it) || changes_settings && has_call(it, is_of_settings);
+    let takes_turn = |it| has_waiting_call(it) || has_call(it, settings::sets);
     items.iter().map(takes_turn).collect()
 }
 

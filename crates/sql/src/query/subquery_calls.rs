@@ -36,13 +36,15 @@ pub(crate) const NAME: &str = "subquery";
 pub(super) fn acts(function: &ScalarFunction) -> bool {
     matches!(function.name, "nextval" | "setval" | "set_config" | NAME)
         || function.blocks()
+        || function.acts_on_streams()
         || super::in_order::is_volatile_routine(function)
 }
 
 /// Whether a call acts, or may give what one that acts has left.
 fn acts_or_observes(function: &ScalarFunction) -> bool {
     acts(function)
-        || matches!(function.name, "currval" | "lastval" | "current_setting")
+        || matches!(function.name, "currval" | "lastval")
+        || super::in_order::reads_settings(function)
         || function.callee.is_some() && function.waits()
 }
 

@@ -14,7 +14,7 @@
 //! - A commit at Sync. The session commits with Execute if the wire layer has seen that Sync is the next message,
 //!   as it is from nearly all drivers; else Execute has answered when the transaction ends.
 //! - CALL and DO once they have committed.
-//! - Statements that have taken changes from a slot, or sent a message that is not transactional.
+//! - Statements that have failed to move a slot, or sent a message that is not transactional.
 //! - COPY FROM once its data has begun to come.
 
 use super::Session;
@@ -74,6 +74,7 @@ impl Session {
         self.routines.has_committed = false;
         self.shared.is_unrepeatable.store(false, Relaxed);
         let notices = self.notices.len();
+        let mut taken = self.shared.taken.mark();
         let mut retries = 0;
         loop {
             let mut answer = {
@@ -88,6 +89,7 @@ impl Session {
                 return answer.inspect_err(|_| self.fail());
             }
             self.start_over();
+            taken.repeat();
             self.notices.truncate(notices);
             self.raised.lock().clear();
             Box::pin(self.rest_before(retries)).await?;

@@ -218,6 +218,8 @@ impl Session {
         let mut params = Cow::Borrowed(params);
         // A definition that was waited for may have changed more than the plan's tables, such as those that they refer to.
         let mut is_planned_under_locks = false;
+        let mut taken = self.shared.taken.mark();
+        let requests = self.shared.channel_requests.mark();
         for attempt in 0..MAX_REPLANS {
             if !(is_planned_under_locks && self.stays(&prepared, attempt)) {
                 (prepared, params) = self.current_with(prepared, params).await?;
@@ -291,7 +293,11 @@ impl Session {
                         *own = txn::Overlay::default();
                     }
                     match plan.execute(txn, &ctx, runtime, &params).await {
-                        Err(error) if dml::writer::is_partition_changed(&error) => continue,
+                        Err(error) if dml::writer::is_partition_changed(&error) => {
+                            self.shared.channel_requests.undo_to(requests);
+                            taken.repeat();
+                            continue;
+                        }
                         result => result,
                     }
                 }

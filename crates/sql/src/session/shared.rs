@@ -52,6 +52,7 @@ pub struct SessionShared {
     pub(crate) exported: super::exported::Exported,
     /// It may hold replication slots.
     pub(crate) uses_slots: AtomicBool,
+    pub(crate) taken: Arc<crate::streams::taken::Taken>,
     /// Its statement has done what no rollback undoes and no second try may do again.
     pub(crate) is_unrepeatable: AtomicBool,
     /// See [`super::Session::forbid_writes`].
@@ -95,6 +96,7 @@ impl SessionShared {
             survey: Mutex::default(),
             exported: Default::default(),
             uses_slots: AtomicBool::new(false),
+            taken: Arc::default(),
             is_unrepeatable: AtomicBool::new(false),
             only_reads: AtomicBool::new(false),
             own_id: OwnId::default(),

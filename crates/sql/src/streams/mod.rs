@@ -32,6 +32,7 @@ mod sender;
 pub(crate) mod slots;
 mod source;
 mod swaps;
+pub(crate) mod taken;
 pub(crate) mod views;
 mod window;
 

@@ -54,8 +54,15 @@ pub(crate) fn columns(is_binary: bool) -> CompositeType {
 
 impl Poll {
     /// The rows as an array.
-    pub async fn read(self, ctx: StatementContext, slots: Slots) -> Result<Datum> {
-        let slot = slots.find(&self.slot).await?;
+    pub async fn read(mut self, ctx: StatementContext, slots: Slots) -> Result<Datum> {
+        let (_, session) = ctx.effects.session()?;
+        let mut slot = slots.find(&self.slot).await?;
+        if self.consumes
+            && let Some(due) = session.taken.next_due(&self.slot)
+        {
+            (slot.confirmed, self.upto) = (due.start.0, due.end);
+            (self.consumes, self.limit) = (false, usize::MAX);
+        }
         let (mut feed, mut encoder) = self.open(&ctx, &slots, &slot).await?;
         let upto = self
             .upto
@@ -84,10 +91,14 @@ impl Poll {
                 answer.take(&mut encoder, id)?;
             }
         }
-        if self.consumes && slot.confirmed < last.0 {
-            let (_, session) = ctx.effects.session()?;
-            session.is_unrepeatable.store(true, Ordering::Relaxed);
-            slots.consume(&slot, last).await?;
+        if self.consumes {
+            let after = Timestamp(slot.confirmed);
+            if after < last {
+                // After an error it is not known where the slot stands.
+                let moved = slots.consume(&slot, last).await;
+                moved.inspect_err(|_| session.is_unrepeatable.store(true, Ordering::Relaxed))?;
+            }
+            session.taken.note(self.slot, after..last);
         }
         Ok(array(SqlType::Composite(answer.columns), answer.rows))
     }

@@ -118,6 +118,8 @@ impl Run {
             let values = columns.map(|column| (column, &row[column]));
             self.query.query.with_values(values)?
         };
+        let mut taken = self.taken.clone();
+        taken.repeat();
         let set = Box::pin(runtime.execute(&query, &self.params, ctx)).await;
         let mut found = Rows::new(set.map_err(not_repeatable)?.rows, &query);
         let mut rows = VecDeque::new();

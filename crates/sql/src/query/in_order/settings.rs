@@ -1,0 +1,95 @@
+//! Settings that a query both changes and reads.
+//!
+//! `current_setting` is stable, so DataFusion computes it while it plans. Beside a call that may change settings it takes its turn
+//! in each row instead. In a select list above such a call it is computed when the rows arrive. Other conditions keep the
+//! constant, by which they find their keys.
+
+use super::{has_call, is_volatile_routine, once, plan_has_call};
+use crate::direct::Scalar;
+use crate::functions::{ScalarFunction, Volatility};
+use crate::query::functions::FunctionUdf;
+use crate::query::scope::Typed;
+use crate::routines::Evaluation;
+use crate::walk::{Walk, WalkPlan};
+use datafusion::common::Result;
+use datafusion::common::tree_node::{Transformed, TransformedResult};
+use datafusion::logical_expr::expr_rewriter::NamePreserver;
+use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
+use datafusion::logical_expr::{Expr, LogicalPlan};
+use std::sync::Arc;
+
+pub(in crate::query) fn changes_settings(items: &[Expr]) -> bool {
+    items.iter().any(|it| has_call(it, sets))
+}
+
+/// Also within a function of one expression.
+pub(in crate::query) fn reads_settings(function: &ScalarFunction) -> bool {
+    match function.callee.as_ref().map(|it| &it.evaluation) {
+        Some(Evaluation::Inline(body)) => body
+            .any(&mut |it| matches!(it, Scalar::Call { function, .. } if reads_settings(function))),
+        _ => function.name == "current_setting",
+    }
+}
+
+pub(super) fn sets(function: &ScalarFunction) -> bool {
+    function.name == "set_config"
+}
+
+/// See the module.
+pub(super) fn read_in_turn(plan: LogicalPlan) -> Result<LogicalPlan> {
+    if !plan_has_call(&plan, reads_settings) {
+        return Ok(plan);
+    }
+    let changed = plan.transform_up_throughout(|node| match &node {
+        LogicalPlan::Projection(list)
+            if list.expr.iter().any(|it| has_call(it, reads_settings))
+                && plan_has_call(&node, may_set) =>
+        {
+            let is_beside = list.expr.iter().any(|it| has_call(it, may_set));
+            node.transform_expressions(|item| {
+                let name = NamePreserver::new_for_projection().save(&item);
+                Ok(Transformed::yes(name.restore(read_late(item, is_beside)?)))
+            })
+        }
+        LogicalPlan::Filter(filter) if has_call(&filter.predicate, sets) => {
+            node.transform_expressions(|all| in_terms_that_set(all).map(Transformed::yes))
+        }
+        _ => Ok(Transformed::no(node)),
+    });
+    changed.data()
+}
+
+fn may_set(function: &ScalarFunction) -> bool {
+    sets(function) || is_volatile_routine(function)
+}
+
+fn in_terms_that_set(condition: Expr) -> Result<Expr> {
+    let mut terms = split_conjunction_owned(condition);
+    for term in terms.iter_mut().filter(|it| has_call(it, sets)) {
+        *term = read_late(std::mem::take(term), true)?;
+    }
+    Ok(conjunction(terms).expect("a condition has a term"))
+}
+
+fn read_late(expr: Expr, takes_turn: bool) -> Result<Expr> {
+    let changed = expr.transform_up(|part| {
+        let Expr::ScalarFunction(call) = &part else {
+            return Ok(Transformed::no(part));
+        };
+        let Some(own) = FunctionUdf::of(&call.func).filter(|it| reads_settings(&it.function))
+        else {
+            return Ok(Transformed::no(part));
+        };
+        let returns = own.return_type.clone();
+        if takes_turn {
+            return Ok(Transformed::yes(once(Typed::new(part, returns)).expr));
+        }
+        let function = Arc::new(ScalarFunction {
+            volatility: Volatility::Volatile,
+            ..(*own.function).clone()
+        });
+        let late = FunctionUdf::new(function, own.argument_types.clone(), returns);
+        Ok(Transformed::yes(late.call(call.args.clone())))
+    });
+    changed.data()
+}
