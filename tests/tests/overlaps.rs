@@ -1,6 +1,6 @@
 //! A probe of an index finds what a scan finds.
 //!
-//! The truth is `(condition) IS TRUE`, which no planner looks into. `SEEDS=n` runs more.
+//! The truth is `(condition)::int = 1`, which no planner looks into. `SEEDS=n` runs more.
 
 use crate::gateways::{Client, World};
 
@@ -180,7 +180,8 @@ impl Case {
             SELECT id, nullif(id % 3, 2) AS g, CASE WHEN id <> 67 THEN {value} END AS v FROM (
                 SELECT *, CASE WHEN n % 11 > 0 THEN least(a, b) END AS low, CASE WHEN n % 13 > 0 THEN greatest(a, b) END AS high,
                     (ARRAY['[]', '[)', '(]', '()'])[1 + n % 4] AS ends FROM drawn) named",
-number("n"), drawn.join(", "),
+            number("n"),
+            drawn.join(", "),
             self.parts
         )
     }
@@ -216,8 +217,8 @@ number("n"), drawn.join(", "),
             for operator in operators.split(' ') {
                 turn += 1;
                 let condition = format!("{} v {operator} x", GROUPS[turn % GROUPS.len()]);
-                let [tried, truth] = ["", "IS TRUE"].map(|test| {
-                    format!("SELECT x::text, ARRAY(SELECT id FROM t WHERE ({condition}) {test} ORDER BY id)::text FROM q ORDER BY number")
+                let [tried, truth] = ["", "::int = 1"].map(|test| {
+                    format!("SELECT x::text, ARRAY(SELECT id FROM t WHERE ({condition}){test} ORDER BY id)::text FROM q ORDER BY number")
                 });
                 let about = format!("{condition} of {} after {index}", self.value);
                 let plan = client.ok(&format!("EXPLAIN {tried}")).await;
@@ -226,6 +227,8 @@ number("n"), drawn.join(", "),
                     operator == "=" || plan.iter().any(probes),
                     "{about}: {plan:#?}"
                 );
+                let plan = client.ok(&format!("EXPLAIN {truth}")).await;
+                assert!(!plan.iter().any(probes), "the truth is no scan: {plan:#?}");
                 let rows = client.ok(&tried).await;
                 assert_eq!(rows, client.ok(&truth).await, "{about}");
                 found += rows.iter().filter(|it| !it.ends_with("{}")).count();

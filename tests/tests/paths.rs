@@ -1,6 +1,6 @@
 //! Whatever index a statement takes, it finds the rows of its condition: when it reads, locks or changes them.
 //!
-//! The truth is `(condition) IS TRUE`, which no planner looks into. `SEEDS=n` runs more.
+//! The truth is `(condition)::int = 1`, which no planner looks into. `SEEDS=n` runs more.
 
 use crate::executors::Generator;
 use crate::gateways::Client;
@@ -104,7 +104,7 @@ async fn compare(client: &mut Client, mut dice: Generator) -> u64 {
     let (statement, order) = (dice.one_of(STATEMENTS, 0), dice.one_of(ORDERS, 0));
     let tried = statement.replace('_', &condition).replace('~', &order);
     let truth = statement
-        .replace('_', &format!("({condition}) IS TRUE"))
+        .replace('_', &format!("({condition})::int = 1"))
         .replace('~', &order);
     let truth = truth.split(" FOR UPDATE").next().expect("a beginning");
     let types = "(int, int, timestamptz, int[])";
