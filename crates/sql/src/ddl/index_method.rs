@@ -12,7 +12,12 @@ use crate::overlap;
 use crate::pg_catalog::operator_classes;
 use crate::query::names::object_name;
 use sqlparser::ast::{self, Expr, IndexType};
+use std::sync::Arc;
+use types::packed::ltree::LTREE;
 use types::{Error, Release, Result, SqlState, SqlType};
+
+/// A text of up to so many characters leaves room in a key for other columns.
+const SHORT_TEXT_CHARS: u32 = 2048;
 
 pub(super) struct Method {
     pub name: String,
@@ -219,12 +224,15 @@ pub(crate) fn kind_of(table: &Table, index: &Index) -> Option<IndexKind> {
         return Some(IndexKind::Inverted);
     }
     if overlap::is_method(&index.method) {
-        let mut types = index.columns.iter().map(|it| it.sql_type(table));
-        let is_plain = |it: &SqlType| it.is_orderable() && it.category() != 'A';
-        return match types.find(|it| overlap::has_extent(it) || !is_plain(it)) {
-            Some(first) => overlap::has_extent(first).then_some(IndexKind::Extents),
-            None => Some(IndexKind::Ordered),
-        };
+        for (at, column) in index.columns.iter().enumerate() {
+            let sql_type = column.sql_type(table);
+            if overlap::has_extent(sql_type) {
+                return Some(IndexKind::Extents);
+            } else if !fits_key(&index.method, index.tuning.classes.get(&at), sql_type) {
+                return None;
+            }
+        }
+        return Some(IndexKind::Ordered);
     }
     // The key of a unique entry can have nothing but what is to be unique.
     let is_unique = index.unique || index.constraint_oid.is_some();
@@ -232,6 +240,52 @@ pub(crate) fn kind_of(table: &Table, index: &Index) -> Option<IndexKind> {
         true => IndexKind::Ordered,
         false => IndexKind::Covering,
     })
+}
+
+/// Whether a column of a `gist`, `spgist` or `brin` index can stand in keys, whose length is limited. PostgreSQL keeps only signatures,
+/// summaries or pieces of many values, and takes them at any length. An index must not refuse such rows.
+fn fits_key(method: &str, class: Option<&String>, sql_type: &SqlType) -> bool {
+    const SHORT_TYPES: [&str; 6] = ["char", "name", "uuid", "macaddr", "macaddr8", "pg_lsn"];
+    match (sql_type.uncollated(), sql_type.category()) {
+        _ if class.is_some_and(|it| it == "gist_trgm_ops") => false,
+        (SqlType::Varchar(Some(1..=SHORT_TEXT_CHARS)) | SqlType::Char(1..=SHORT_TEXT_CHARS), _) => {
+            true
+        }
+        // Booleans, dates and times, enums, networks, numbers, intervals.
+        (_, 'B' | 'D' | 'E' | 'I' | 'N' | 'T') => true,
+        (plain, _) if SHORT_TYPES.contains(&plain.internal_name().as_str()) => true,
+        // Under `gist`, PostgreSQL has a limit for strings and paths, too.
+        (SqlType::Bytea, _) | (_, 'S' | 'V') => method == "gist",
+        _ => LTREE.is(sql_type),
+    }
+}
+
+/// Gives the `gist`, `spgist` and `brin` indexes that have entries the kind that suits the types in `changed`, or takes their entries away.
+/// Types that need different kinds are stored differently, so the caller rewrites the table.
+pub(super) async fn follow_types(
+    d: &mut DdlContext<'_>,
+    before: &Arc<Table>,
+    changed: &mut Table,
+) -> Result<()> {
+    for (at, index) in before.indexes.iter().enumerate() {
+        let kind = kind_of(changed, &changed.indexes[at]);
+        if !index.ready || !overlap::is_method(&index.method) || kind == kind_of(before, index) {
+            continue;
+        }
+        let new = &mut changed.indexes[at];
+        match kind {
+            Some(kind) if !awaits_upgrade(d, &kind).await? => new.kind = kind,
+            _ => {
+                super::rows::delete_index_entries(d, before, index).await?;
+                (new.kind, new.ready) = (IndexKind::Ordered, false);
+                d.notice(format!(
+                    "index \"{}\" is now only recorded, and queries do not use it",
+                    index.name
+                ));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Whether an index of this kind has to stay without entries for now: nodes of release 0.1 may run, which could not read its definition.

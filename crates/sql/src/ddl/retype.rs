@@ -104,6 +104,7 @@ async fn change_table(
     for index in (changed.indexes.iter()).filter(|it| super::vector_index::is_method(&it.method)) {
         super::vector_index::check_column(&changed, index)?;
     }
+    super::index_method::follow_types(d, &table, &mut changed).await?;
     let shared = Arc::new(changed.clone());
     for at in 0..shared.indexes.len() {
         super::exclusion::excluder(d, &shared, at)?;

@@ -14,8 +14,37 @@ const SEARCHED_SHARE: f64 = 0.001;
 const EXPRESSION_SHARE: f64 = 0.002;
 
 impl AccessPath {
-    /// Of the table's rows, those within its bounds. Columns count as independent.
+    /// Of the table's rows, those that it reads. What a probe passes over counts as rows, too.
     pub(crate) fn share(
+        &self,
+        statistics: &TableStatistics,
+        params: &[Datum],
+        ctx: &StatementContext,
+    ) -> f64 {
+        self.share_finding(1.0, statistics, params, ctx)
+    }
+
+    /// The same if it is known to find this share at `most`.
+    pub(crate) fn share_finding(
+        &self,
+        most: f64,
+        statistics: &TableStatistics,
+        params: &[Datum],
+        ctx: &StatementContext,
+    ) -> f64 {
+        let bounded = self.bounded_share(statistics, params, ctx);
+        let Some(probe) = &self.probe else {
+            return bounded.min(most);
+        };
+        let sampled = known(&probe.argument, params, ctx)
+            .and_then(|it| probe.share(&self.codec, statistics, &it));
+        let found = bounded * sampled.unwrap_or(0.0).max(SEARCHED_SHARE);
+        let passed = bounded * probe.least_share(&self.codec, statistics);
+        (found.min(most) + passed).min(bounded)
+    }
+
+    /// Of the table's rows, those within its bounds. Columns count as independent.
+    fn bounded_share(
         &self,
         statistics: &TableStatistics,
         params: &[Datum],
@@ -23,7 +52,7 @@ impl AccessPath {
     ) -> f64 {
         let keys = self.codec.key_columns(self.access);
         let column = |at: usize| statistics.columns.get(keys.get(at)?.column?)?.as_ref();
-        let known = |value: &Scalar| (!value.waits()).then(|| value.eval(&[], params, ctx).ok())?;
+        let known = |value: &Scalar| known(value, params, ctx);
         let equal_share =
             |column: &ColumnStatistics, value: &Scalar| match value.is_row_independent() {
                 true => Some(column.equal_share(&known(value)?)),
@@ -67,12 +96,6 @@ impl AccessPath {
                 _ => None,
             },
         };
-        let probed = self.probe.as_ref().map(|probe| {
-            let found =
-                known(&probe.argument).and_then(|it| probe.share(&self.codec, statistics, &it));
-            let groups = probe.share_of_groups(&self.codec, statistics);
-            (found.unwrap_or(0.0).max(SEARCHED_SHARE) + groups).min(1.0)
-        });
         shares
             .chain([last])
             .enumerate()
@@ -80,7 +103,11 @@ impl AccessPath {
                 Some(key) if key.column.is_none() => share.unwrap_or(EXPRESSION_SHARE),
                 _ => share.unwrap_or(UNKNOWN_SHARE),
             })
-            .chain(probed)
             .product()
     }
+}
+
+/// Its value, if that can be had before the execution.
+fn known(value: &Scalar, params: &[Datum], ctx: &StatementContext) -> Option<Datum> {
+    (!value.waits()).then(|| value.eval(&[], params, ctx).ok())?
 }

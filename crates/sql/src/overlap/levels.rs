@@ -33,14 +33,12 @@ pub fn entry_key(
     for (column, value) in group.iter().zip(values) {
         column.encode(&mut out, value);
     }
-    // After a change of its type there may be no such column.
-    if let Some(column) = codec.index_descriptor(index).columns.get(group.len()) {
-        put(
-            &mut out,
-            &values[group.len()],
-            column.sql_type(codec.table()),
-        )?;
-    }
+    let column = &codec.index_descriptor(index).columns[group.len()];
+    put(
+        &mut out,
+        &values[group.len()],
+        column.sql_type(codec.table()),
+    )?;
     out.extend_from_slice(codec.row_suffix(row_key));
     Ok(out)
 }

@@ -7,7 +7,7 @@
 //! | --- | --- | --- |
 //! | ranges, multiranges, points, boxes, circles, polygons, cubes | by size, then by place: an index of *extents* | to the surroundings of the argument, for each size that occurs |
 //! | networks, `ltree` | their own, in which a value is followed by all that it contains | from one possible ancestor to the next |
-//! | ranges under an EXCLUDE constraint | their own | all below the first one that ends too early |
+//! | ranges under an EXCLUDE constraint | their own | all below the first one that ends too early, unless the constraint is deferrable |
 //!
 //! **Guarantee:** a walk comes to each row once for which the operator holds. It may come to others, so the condition is always tested.
 //!

@@ -17,6 +17,8 @@ use types::{Datum, Result, SqlType, key};
 const SAMPLE_VALUES: usize = 24;
 /// A skip to the next group takes as long as reading so many rows.
 const GROUP_ROWS: f64 = 4.0;
+/// Of ranges in their own order that may overlap, all earlier ones are looked at: half of the entries, each at half the cost of a row.
+const EARLIER_RANGES_SHARE: f64 = 0.25;
 
 /// Whether indexes of an access method are probed.
 pub fn is_method(method: &str) -> bool {
@@ -138,14 +140,19 @@ impl Probe {
         Some(found + each * bounds.filter(|it| is_read(it)).skip(1).count() as f64)
     }
 
-    /// The work of going from group to group, as a share of the table's rows.
-    pub fn share_of_groups(&self, codec: &TableCodec, statistics: &TableStatistics) -> f64 {
+    /// The work that it takes even if it finds nothing, as a share of reading the rows of all groups.
+    pub fn least_share(&self, codec: &TableCodec, statistics: &TableStatistics) -> f64 {
         let open = &codec.key_columns(Access::Secondary(self.index))[self.named..self.column];
         let known = open
             .iter()
             .filter_map(|it| statistics.columns.get(it.column?)?.as_ref());
         let groups: f64 = known.map(|it| it.distinct.max(1.0)).product();
-        (groups - 1.0) * GROUP_ROWS / statistics.rows.max(1.0)
+        let skips = (groups - 1.0) * GROUP_ROWS / statistics.rows.max(1.0);
+        let has_sorted_ranges = self.is_sorted(codec) && self.sql_type(codec).category() == 'R';
+        match has_sorted_ranges && !self.is_disjoint(codec) {
+            true => skips + EARLIER_RANGES_SHARE,
+            false => skips,
+        }
     }
 
     /// For one execution. `None`: no row matches.
@@ -167,10 +174,12 @@ impl Probe {
         })
     }
 
-    /// Whether a constraint keeps the committed values of a group without NULLs from overlapping.
+    /// Whether a constraint keeps the committed values of a group without NULLs from overlapping. A deferrable one does not: it goes
+    /// unchecked under `session_replication_role = replica`.
     pub(super) fn is_disjoint(&self, codec: &TableCodec) -> bool {
         let exclusion = codec.index_descriptor(self.index).exclusion();
         exclusion
+            .filter(|it| it.deferred.is_none())
             .is_some_and(|it| it.equal() == self.column && it.operators[self.column..] == ["&&"])
     }
 

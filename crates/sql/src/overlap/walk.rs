@@ -63,7 +63,7 @@ impl Walk {
     /// Takes that page, and returns the entries whose rows are to be tested.
     ///
     /// `is_far`: it had to be waited for. `has_own_writes`: the transaction has written within its span. Those entries may overlap others
-    /// in spite of a constraint: it may be deferred, and is not checked against rows that only the snapshot still has.
+    /// in spite of a constraint: it is not checked against rows that only the snapshot still has.
     pub fn supply<'p>(
         &mut self,
         page: &'p ScanPage,

@@ -48,7 +48,9 @@ impl Planner<'_> {
             let numbers = found.used.iter().chain(&found.narrowing);
             let own: Conditions = numbers.map(|at| Arc::clone(&conditions[*at])).collect();
             let by_conditions = self.selectivity(&own, relation, statistics.rows.max(1.0));
-            let share = by_conditions.min(found.path.share(statistics, params, ctx));
+            let share = found
+                .path
+                .share_finding(by_conditions, statistics, params, ctx);
             let spared = own
                 .iter()
                 .map(|it| match (&found.path.locator, &it.scalar) {
