@@ -472,6 +472,7 @@ impl Engine for FjallEngine {
             return Err(self.failure());
         };
         let found = match keyspace {
+            _ if is_too_long(key) => Ok(None),
             Keyspace::Data => self.row_cache.newest(&opened.data, key),
             _ => (opened.keyspace(keyspace).get(key)).map(|value| value.map(Bytes::from)),
         };
@@ -480,6 +481,9 @@ impl Engine for FjallEngine {
 
     fn get_replaced(&self, key: &[u8]) -> Result<Option<Bytes>> {
         self.finish_write()?;
+        if is_too_long(key) {
+            return Ok(None);
+        }
         if let Some(cached) = self.row_cache.peek(key) {
             return Ok(cached);
         }
@@ -712,6 +716,11 @@ fn check_sizes(lengths: impl Iterator<Item = (usize, usize)>) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Such a key is never stored.
+fn is_too_long(key: &[u8]) -> bool {
+    key.len() > ENGINE_KEY_MAX_BYTES
 }
 
 fn io(path: &Path, error: std::io::Error) -> Error {

@@ -308,6 +308,9 @@ impl RowCache {
 
     /// The leaf at this place, and its generation.
     fn fill(&self, tree: &fjall::Keyspace, index: &[u8], place: Place<'_>) -> Option<(Leaf, u64)> {
+        if super::is_too_long(place.key()) {
+            return None;
+        }
         let (lower, upper, since) = self.gap(index, place)?;
         #[expect(
             clippy::disallowed_methods,

@@ -2,12 +2,14 @@
 
 use super::opened::Opened;
 use super::row_cache::{CachedScan, RowCache};
+use super::{ENGINE_KEY_MAX_BYTES, is_too_long};
 use crate::engine::{Error, KeyRange, Keyspace, Pairs, Result, Snapshot};
 use crate::journal_check::MARK_KEY;
 use crate::sim_disk::is_empty_range;
 use bytes::Bytes;
 use fjall::Readable;
 use lsm_tree::{AbstractTree, Guard};
+use std::ops::Bound::{self, Excluded, Included};
 use std::sync::Arc;
 
 pub struct FjallSnapshot {
@@ -36,6 +38,9 @@ impl FjallSnapshot {
 
 impl Snapshot for FjallSnapshot {
     fn get(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>> {
+        if is_too_long(key) {
+            return Ok(None);
+        }
         if keyspace == Keyspace::Data
             && let Some(found) = self.row_cache.get(&self.opened.data, key, self.generation)
         {
@@ -48,6 +53,7 @@ impl Snapshot for FjallSnapshot {
     }
 
     fn scan(&self, keyspace: Keyspace, range: KeyRange, reverse: bool) -> Pairs<'_> {
+        let range = with_short_bounds(range, ENGINE_KEY_MAX_BYTES);
         if is_empty_range(&range) {
             return Box::new(std::iter::empty());
         }
@@ -68,6 +74,7 @@ impl Snapshot for FjallSnapshot {
     /// fjall 3.1 keeps every memtable that is flushed while a snapshot or one of its iterators is open. An iterator of the
     /// tree itself keeps only the memtables and tables that it reads.
     fn detached_scan(&self, keyspace: Keyspace, range: KeyRange) -> Pairs<'static> {
+        let range = with_short_bounds(range, ENGINE_KEY_MAX_BYTES);
         if is_empty_range(&range) {
             return Box::new(std::iter::empty());
         }
@@ -82,6 +89,18 @@ impl Snapshot for FjallSnapshot {
         });
         Box::new(pairs.filter(move |pair| is_shown(keyspace, pair)))
     }
+}
+
+/// A range of the same stored keys, with bounds no longer than those. No key lies between a bound that is too long and what is left of it.
+fn with_short_bounds((start, end): KeyRange, max_bytes: usize) -> KeyRange {
+    let cut = |bound: &Bound<Bytes>| match bound {
+        Included(key) | Excluded(key) if key.len() > max_bytes => Some(key.slice(..max_bytes)),
+        _ => None,
+    };
+    (
+        cut(&start).map_or(start, Excluded),
+        cut(&end).map_or(end, Included),
+    )
 }
 
 /// The engine's own keys are not.
@@ -103,5 +122,26 @@ impl Snapshot for NoSnapshot {
 
     fn scan(&self, _: Keyspace, _: KeyRange, _: bool) -> Pairs<'_> {
         Box::new(std::iter::once(Err(self.0.clone())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::ops::RangeBounds;
+
+    #[test]
+    fn short_bounds_hold_the_same_short_keys() {
+        let long = Bytes::from("mmm");
+        for range in [
+            (Included(long.clone()), Bound::Unbounded),
+            (Bound::Unbounded, Excluded(long)),
+        ] {
+            let short = with_short_bounds(range.clone(), 2);
+            assert_ne!(short, range);
+            for key in ["m", "mm", "mn"].map(Bytes::from) {
+                assert_eq!(short.contains(&key), range.contains(&key));
+            }
+        }
     }
 }
