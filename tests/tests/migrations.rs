@@ -58,6 +58,106 @@ fn a_row_that_waited_for_the_default_partition_goes_to_the_new_one() {
     assert_eq!(stage.ok(MIGRATION, "TABLE p2"), ["2", "2"]);
 }
 
+const ATTACH: &str = "ALTER TABLE p ATTACH PARTITION p2 FOR VALUES IN (2)";
+
+/// Runs a definition in the middle of a statement that calls `f()`, which then does `body` and returns 2.
+fn amid(stage: &mut Stage, statement: &str, body: &str, definition: &str) {
+    let function = format!(
+        "CREATE FUNCTION f() RETURNS int LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock(1); {body}; RETURN 2; END'"
+    );
+    stage.ok(MIGRATION, &function);
+    stage.ok(MIGRATION, "SELECT pg_advisory_lock(1)");
+    assert!(stage.act(WRITER, statement).is_none());
+    stage.ok(MIGRATION, definition);
+    stage.ok(MIGRATION, "SELECT pg_advisory_unlock(1)");
+    stage.wait(WRITER).expect(statement);
+}
+
+#[test]
+fn a_routine_that_locks_the_default_partition_does_not_hide_a_new_one() {
+    let mut stage = with_tables();
+    let body = "INSERT INTO rest VALUES (9)";
+    amid(&mut stage, "INSERT INTO p VALUES (f())", body, ATTACH);
+    assert_eq!(stage.ok(MIGRATION, "TABLE rest"), ["9"]);
+    // The first try has given its advisory lock back, too.
+    stage.ok(MIGRATION, "SELECT pg_advisory_lock(1)");
+}
+
+#[test]
+fn a_deferred_check_finds_its_parent_in_a_new_partition() {
+    let mut stage = with_tables();
+    stage.ok(MIGRATION, "ALTER TABLE p ADD UNIQUE (a); CREATE TABLE child (a int REFERENCES p (a) INITIALLY DEFERRED)");
+    stage.ok(WRITER, "BEGIN; INSERT INTO child VALUES (2)");
+    stage.ok(MIGRATION, ATTACH);
+    stage.ok(WRITER, "INSERT INTO p VALUES (2); COMMIT");
+}
+
+#[test]
+fn a_statement_that_cannot_be_repeated_outlasts_them() {
+    for statement in [
+        "BEGIN; CREATE TABLE own (); INSERT INTO t VALUES (f() - 1)",
+        "BEGIN; UPDATE p SET a = f() + 1 WHERE a = 1",
+    ] {
+        let mut stage = with_tables();
+        stage.ok(
+            MIGRATION,
+            "DROP TABLE rest; CREATE TABLE p3 PARTITION OF p FOR VALUES IN (3)",
+        );
+        stage.ok(WRITER, WRITE);
+        let all = format!("COMMENT ON TABLE t IS 't'; COMMENT ON COLUMN p.a IS 'a'; {ATTACH}");
+        amid(&mut stage, statement, "PERFORM FROM r", &all);
+    }
+}
+
+#[test]
+fn a_row_that_was_waited_for_is_followed_into_a_new_partition() {
+    for statement in [
+        "DELETE FROM p RETURNING a",
+        "DELETE FROM p USING r WHERE p.a >= r.a RETURNING p.a",
+        "SELECT a FROM p FOR UPDATE",
+    ] {
+        let mut stage = with_tables();
+        stage.ok(MIGRATION, &format!("DROP TABLE rest; {WRITE}"));
+        stage.ok(WRITER, "BEGIN; UPDATE p SET a = 1");
+        assert!(stage.act(NEXT_WRITER, statement).is_none());
+        stage.ok(MIGRATION, ATTACH);
+        stage.ok(WRITER, "UPDATE p SET a = 2; COMMIT");
+        assert_eq!(stage.wait(NEXT_WRITER).unwrap(), ["2"], "{statement}");
+    }
+}
+
+#[test]
+fn a_serializable_writer_has_read_that_there_was_no_other_partition() {
+    let mut stage = with_tables();
+    stage.ok(MIGRATION, "DROP TABLE rest");
+    let skew =
+        |a| format!("BEGIN ISOLATION LEVEL SERIALIZABLE; INSERT INTO p VALUES ({a}); TABLE p");
+    stage.ok(WRITER, &skew(1));
+    stage.ok(MIGRATION, ATTACH);
+    stage.ok(NEXT_WRITER, &format!("{}; COMMIT", skew(2)));
+    assert!(matches!(stage.act(WRITER, "COMMIT"), Some(Err(_))));
+}
+
+#[test]
+fn none_deadlocks_with_a_writer_of_several_partitions() {
+    for (definition, next) in [
+        ("COMMENT ON INDEX k IS 'k'", WRITE),
+        (ATTACH, "INSERT INTO p VALUES (5)"),
+        ("ALTER TABLE p ALTER a SET STATISTICS 10", "TRUNCATE p"),
+    ] {
+        let mut stage = with_tables();
+        stage.ok(
+            MIGRATION,
+            "DROP TABLE rest; CREATE TABLE rest PARTITION OF p DEFAULT PARTITION BY LIST (a); CREATE INDEX k ON p (a);
+             CREATE TABLE p4 PARTITION OF rest FOR VALUES IN (4); CREATE TABLE p5 PARTITION OF rest FOR VALUES IN (5)",
+        );
+        stage.ok(WRITER, "BEGIN; INSERT INTO p VALUES (4)");
+        let done = stage.act(MIGRATION, definition);
+        stage.ok(WRITER, &format!("{next}; COMMIT"));
+        (done.unwrap_or_else(|| stage.wait(MIGRATION))).expect(definition);
+    }
+}
+
 #[test]
 fn these_wait_for_a_writer_and_let_the_next_one_pass() {
     let mut stage = with_tables();

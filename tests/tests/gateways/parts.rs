@@ -109,6 +109,27 @@ async fn copy_may_bring_a_parent_long_after_its_children() {
 }
 
 #[tokio::test]
+async fn copy_locks_a_partition_that_came_while_it_waited_and_outlasts_a_comment() {
+    let world = World::new().await;
+    let (mut a, mut b) = world.clients().await;
+    b.ok("CREATE TABLE p (a int) PARTITION BY LIST (a); CREATE TABLE rest PARTITION OF p DEFAULT; CREATE TABLE p2 (a int)").await;
+    b.ok("BEGIN; ALTER TABLE p ATTACH PARTITION p2 FOR VALUES IN (2)")
+        .await;
+    let mut copy = a.session.simple("COPY p FROM STDIN");
+    let (begun, _) = tokio::join!(a.session.next_simple(&mut copy), async {
+        wait_for_waiters(&world, 1).await;
+        b.ok("COMMIT").await
+    });
+    assert!(matches!(begun, Some(Ok(_))));
+    assert_eq!(b.fails("BEGIN; LOCK p2 NOWAIT").await, "55P03");
+    world.client(0).await.ok("COMMENT ON TABLE p IS 'p'").await;
+    a.session.copy_in_data("2\n".into()).await.unwrap();
+    assert_eq!(a.session.copy_in_done().await.unwrap(), "COPY 1");
+    a.ok("COMMIT").await;
+    world.end().await;
+}
+
+#[tokio::test]
 async fn parts_that_lock_or_upsert_keep_to_the_snapshot() {
     let (world, mut a) = family().await;
     let locking = "WITH x AS (INSERT INTO t VALUES (2, 2)) SELECT id FROM t FOR UPDATE";

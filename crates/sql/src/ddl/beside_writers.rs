@@ -3,10 +3,13 @@
 //!
 //! **What a writer does by the old descriptor must be right by the new one.** A constraint that is NOT VALID binds writers already, so
 //! one snapshot shows whether it holds. A new partition takes rows only from the default one, which is locked as a whole.
+//!
+//! So a writer's lock keeps neither a table's version nor its list of partitions: that takes `Share`.
 
 use super::DdlContext;
 use super::context::gone;
 use super::create_table::table_options;
+use crate::catalog::Catalog;
 use crate::catalog::descriptor::{ObjectId, Table};
 use crate::table_codec::table_lock_key;
 use sqlparser::ast::{AlterTableOperation, CreateTableOptions};
@@ -37,10 +40,45 @@ impl DdlContext<'_> {
         oid: ObjectId,
         changes: &[TableChange],
     ) -> Result<Arc<Table>> {
-        match changes.iter().all(admits_writers) {
+        let is_narrow = |change| {
+            (self.catalog.table(oid)).is_some_and(|it| !locks_several(self.catalog, it, change))
+        };
+        match changes.iter().all(|it| admits_writers(it) && is_narrow(it)) {
             true => self.lock_beside_writers(oid).await,
             false => self.lock_table(oid).await,
         }
+    }
+}
+
+/// Whether two versions of a table differ only by such definitions. Their partitions are not compared.
+pub(crate) fn treats_rows_alike(before: &Table, now: &Table) -> bool {
+    let essence = |table: &Table| {
+        let mut table = table.clone();
+        (table.version, table.comment, table.clustered_on) = (0, None, None);
+        table.partitioning = None;
+        table.part_comments.clear();
+        (table.options).retain(|(name, _)| !super::sharding::is_only_recorded(name));
+        table.columns.iter_mut().for_each(|it| it.comment = None);
+        table.checks.iter_mut().for_each(|it| it.not_valid = false);
+        (table.foreign_keys.iter_mut()).for_each(|it| it.not_valid = false);
+        table.primary_key.iter_mut().for_each(|it| it.name.clear());
+        for index in &mut table.indexes {
+            (index.name, index.comment) = (String::new(), None);
+            index.tuning.options.clear();
+        }
+        table
+    };
+    before == now || essence(before) == essence(now)
+}
+
+/// Whether a change goes on to lock several tables that the writers of this one take in any order. They wait at the top then, or there
+/// would be deadlocks.
+fn locks_several(catalog: &Catalog, table: &Table, change: &TableChange) -> bool {
+    match (change, &table.partitioning) {
+        (TableChange::Attach(..), Some(partitioning)) => (partitioning.default_partition())
+            .and_then(|oid| catalog.table(oid))
+            .is_some_and(|it| it.partitioning.is_some() || !table.foreign_keys.is_empty()),
+        _ => table.partitioning.is_some() || table.is_inherited(),
     }
 }
 

@@ -103,6 +103,7 @@ mod vector_index;
 mod view;
 mod view_text;
 
+pub(crate) use beside_writers::treats_rows_alike;
 pub(crate) use constraints::has_subquery;
 pub use constraints::{columns_used, parse_expression};
 pub use context::DdlContext;

@@ -148,6 +148,10 @@ impl DirectQuery {
                 if !again || !transaction.restart_statement().await? {
                     return Ok(Some(rows));
                 }
+                if let Some(pruning) = self.pruning() {
+                    let table = pruning.family.table.oid;
+                    Box::pin(crate::dml::writer::require_same_partitions(ctx, table)).await?;
+                }
             }
         }
         self.run(&mut Reader::Transaction(transaction), ctx, params)

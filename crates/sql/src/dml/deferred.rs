@@ -53,6 +53,11 @@ impl DeferredChecks {
         }
     }
 
+    /// Whether they must be renewed for a partition that another transaction has attached.
+    pub fn misses_partitions(&self, now: &crate::catalog::Catalog) -> bool {
+        self.iter().any(|it| it.0.misses_partitions(now))
+    }
+
     /// The same for the planner's catalog, which the transaction may have changed since they arose: the rows on the other side of a
     /// foreign key may have got another place, and the index that found them may be gone.
     pub fn renewed(self, planner: &Planner<'_>, txn: &mut Transaction) -> Result<DeferredChecks> {

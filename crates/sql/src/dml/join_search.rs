@@ -43,7 +43,7 @@ impl JoinSearch<'_> {
             if self.lock(writer, &ctx, &found).await? {
                 return Ok(found);
             }
-            if !writer.txn.restart_statement().await? {
+            if !writer.look_again().await? {
                 break;
             }
             ctx.view.at = writer.txn.read_timestamp()?;

@@ -250,7 +250,9 @@ impl DmlPlan {
             .await?;
         let mut writer = Writer::new(&self.set, txn, ctx);
         writer.guard = self.guard.as_ref().map(|guard| (guard, runtime));
-        writer.locks_partitions = self.pruned.is_some() && ctx.parts.is_none();
+        if self.pruned.is_some() && ctx.parts.is_none() {
+            writer.first_locks = Some(writer.txn.locks_asked());
+        }
         if !self.target.triggers.is_empty() || self.target.routing.is_some() {
             for (event, columns) in self.events() {
                 let target = match event {

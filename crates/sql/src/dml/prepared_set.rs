@@ -6,6 +6,7 @@
 
 use super::prepared::{Incoming, Prepared};
 use super::routing::Routing;
+use crate::catalog::Catalog;
 use crate::catalog::descriptor::{ObjectId, ReferentialAction, Table};
 use crate::query::planner::Planner;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +22,8 @@ pub struct PreparedSet {
     pub has_regions: bool,
     /// A foreign key may lead back to a target that shows it.
     has_xmin: bool,
+    /// The partitioned tables that their foreign keys refer to, with all levels below, and how many partitions each has.
+    referenced_levels: BTreeMap<ObjectId, usize>,
 }
 
 /// What happens to some rows of a table, as far as it matters to the rows that refer to them.
@@ -106,6 +109,13 @@ impl PreparedSet {
             .map(|prepared| (prepared.table.oid, prepared.table.version))
     }
 
+    /// Whether rows that these tables refer to may be in a partition that has come since.
+    pub fn misses_partitions(&self, now: &Catalog) -> bool {
+        self.referenced_levels.iter().any(|(oid, known)| {
+            (now.table(*oid)).is_some_and(|it| it.partitions().count() != *known)
+        })
+    }
+
     fn of(planner: &Planner<'_>, tables: &[Arc<Table>]) -> Result<PreparedSet> {
         let mut set = PreparedSet {
             has_xmin: tables.iter().any(|table| table.has_xmin()),
@@ -125,6 +135,13 @@ impl PreparedSet {
         let prepared = Arc::new(Prepared::new(planner, &table)?);
         self.has_regions |= table.locality.is_some();
         self.tables.insert(table.oid, Arc::clone(&prepared));
+        for outgoing in &prepared.outgoing {
+            if !self.referenced_levels.contains_key(&outgoing.parent.oid) {
+                let tree = planner.catalog.partition_tree(&outgoing.parent);
+                let levels = tree.iter().filter(|it| it.partitioning.is_some());
+                (self.referenced_levels).extend(levels.map(|it| (it.oid, it.partitions().count())));
+            }
+        }
         let mut leaves = prepared.routing.iter().flat_map(Routing::leaves);
         leaves.try_for_each(|leaf| self.add(planner, &leaf.table))
     }

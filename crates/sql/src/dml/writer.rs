@@ -23,6 +23,7 @@ mod parents;
 mod partitions;
 mod pending;
 mod regions;
+mod replanning;
 mod replicated;
 mod settling;
 mod unique;
@@ -31,9 +32,9 @@ use entries::ordered_indexes;
 pub use firing::Begun;
 pub use load_keys::{Load, LoadKeys, Loads};
 use parents::Moved;
-pub use partitions::is_partition_changed;
 pub use pending::Pending;
 use regions::Origin;
+pub use replanning::{is_partition_changed, require_same_partitions};
 pub use settling::Unfinished;
 
 use super::PreparedSet;
@@ -91,8 +92,8 @@ pub struct Writer<'a> {
     claims: regions::Claims,
     /// The partitions that rows have come to.
     entered: BTreeSet<ObjectId>,
-    /// They may not have been locked when the statement began.
-    pub(super) locks_partitions: bool,
+    /// They may not have been locked when the statement began: how many locks had been asked for then.
+    pub(super) first_locks: Option<usize>,
     /// Its changes of replicated tables are writes of this cluster, and not what states say already.
     is_origin: bool,
     /// For the next rows of [`Writer::insert_all`].
@@ -145,7 +146,7 @@ impl<'a> Writer<'a> {
             deferred: Backlog::default(),
             claims: Default::default(),
             entered: BTreeSet::new(),
-            locks_partitions: false,
+            first_locks: None,
             load_keys: LoadKeys::RowIds,
             failed_row: None,
         }

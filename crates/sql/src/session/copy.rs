@@ -80,18 +80,21 @@ impl Session {
             ));
         }
         let policy = self.wait_policy();
-        // A table's lock keeps its list of partitions as it is.
-        let mut level = vec![table.oid];
-        while !level.is_empty() {
-            for oid in &level {
-                self.lock_as_writer(*oid, policy).await?;
+        // Partitions may be attached while a lock is waited for. The catalog in which none is left to lock is the one to write by.
+        let (mut left, mut locked) = (vec![table.oid], std::collections::BTreeSet::new());
+        let catalog = loop {
+            for oid in left.drain(..) {
+                self.lock_as_writer(oid, policy).await?;
+                locked.insert(oid);
             }
             self.begin_statement().await?;
             let catalog = self.catalog();
-            let locked = level.iter().filter_map(|oid| catalog.table(*oid));
-            level = locked.flat_map(|it| it.partitions()).collect();
-        }
-        let catalog = self.catalog();
+            let tables = locked.iter().filter_map(|oid| catalog.table(*oid));
+            left.extend((tables.flat_map(|it| it.partitions())).filter(|it| !locked.contains(it)));
+            if left.is_empty() {
+                break catalog;
+            }
+        };
         let table = catalog
             .table(table.oid)
             .cloned()
@@ -115,7 +118,7 @@ impl Session {
         let (incoming, format) = (encoding.map(Incoming::new), self.format_context());
         let reader = RowReader::new(&table, &places, &copy.options, incoming, Arc::clone(format))?;
         let ctx = self.statement_context(false)?;
-        let writer = self.table_writer(&table, copy.condition.as_deref())?;
+        let writer = self.table_writer(&catalog, &table, copy.condition.as_deref())?;
         let format = CopyFormat {
             binary: copy.options.kind == CopyKind::Binary,
             columns: places.len() as u16,
@@ -158,12 +161,12 @@ impl Session {
 
     fn table_writer(
         &self,
+        catalog: &Arc<crate::catalog::Catalog>,
         table: &Arc<Table>,
         condition: Option<&ast::Expr>,
     ) -> Result<TableWriter> {
-        let catalog = self.catalog();
         let planner = crate::query::Planner {
-            catalog: &catalog,
+            catalog,
             database: self.database_oid,
             settings: &self.expr_settings,
             registry: &self.instance.registry,
@@ -343,7 +346,7 @@ impl Session {
     pub(super) async fn insert_rows(&mut self, table: ObjectId, set: RowSet) -> Result<u64> {
         let catalog = self.catalog();
         let table = catalog.table(table).cloned().ok_or_else(|| vanished("?"))?;
-        let mut writer = self.table_writer(&table, None)?;
+        let mut writer = self.table_writer(&catalog, &table, None)?;
         // A hidden column that the set does not have comes last.
         let given = table.live_columns().take(set.columns.len());
         let places: Vec<usize> = given.map(|(place, _)| place).collect();

@@ -4,7 +4,7 @@
 //! Unless a `snapshot_catalog` helps, it gets 40001 wherever the answer would not be that of the snapshot.
 
 use super::Session;
-use super::prepared::Prepared;
+use super::prepared::{Plan, Prepared};
 use crate::catalog::descriptor::{Column, Descriptor, Index, ObjectId, Table};
 use crate::catalog::{Catalog, Relation, store};
 use crate::table_codec::table_lock_key;
@@ -137,7 +137,7 @@ impl Session {
     }
 
     /// SERIALIZABLE validates the keys that were read, and a definition may move a table's rows or entries to others. So it counts
-    /// as read, too, unless a lock keeps it as it is until the end.
+    /// as read, too, unless a lock keeps it as it is until the end. None keeps a table from getting partitions.
     fn note_definitions(&mut self, prepared: &Prepared) -> Result<()> {
         let active = self.active_mut()?;
         if !active.txn.notes_reads() {
@@ -152,7 +152,15 @@ impl Session {
         let between = Vec::from_iter(below.filter(|it| it.partitioning.is_some()));
         tables.extend(between.iter().map(|it| it.oid));
         if !active.has_savepoints() {
-            tables.retain(|oid| !active.txn.holds(&table_lock_key(*oid), LockMode::KeyShare));
+            let only_adds =
+                matches!(&prepared.plan, Plan::Change(it) if it.is_insert() && it.runs_no_query());
+            tables.retain(|oid| {
+                !only_adds
+                    && catalog
+                        .table(*oid)
+                        .is_some_and(|it| it.partitioning.is_some())
+                    || !active.txn.holds(&table_lock_key(*oid), LockMode::KeyShare)
+            });
         }
         let spans = (tables.into_iter()).map(|oid| Span::of_key(&store::descriptor_key(oid)));
         active.txn.note_reads(spans.collect())

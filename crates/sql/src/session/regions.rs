@@ -93,6 +93,19 @@ impl Session {
         }
     }
 
+    /// Keeps the tables that a statement writes from getting partitions.
+    pub(super) async fn hold_partitions(&mut self, prepared: &Prepared) -> Result<()> {
+        let (catalog, policy) = (prepared.catalog(), self.wait_policy());
+        let roots = (prepared.written_tables().into_iter()).filter_map(|oid| catalog.table(oid));
+        let mut levels = Vec::from_iter(roots.flat_map(|it| catalog.partition_tree(it)));
+        levels.retain(|it| it.partitioning.is_some());
+        for level in levels {
+            let (txn, key) = (&mut self.active_mut()?.txn, table_lock_key(level.oid));
+            txn.lock(&key, LockMode::Share, policy).await?;
+        }
+        Ok(())
+    }
+
     /// Locks a table as its writers do, by its newest descriptor.
     pub(super) async fn lock_as_writer(&mut self, oid: ObjectId, policy: WaitPolicy) -> Result<()> {
         let mut held = None;

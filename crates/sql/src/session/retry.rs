@@ -111,9 +111,9 @@ impl Session {
             debug_assert_eq!(active.state, BlockState::Implicit);
             active.txn.rollback();
         }
-        self.shared.channel_requests.undo_to(0);
-        self.shared.own_id.end_transaction(false);
-        self.end_settings(false);
+        let portals = std::mem::take(&mut self.portals);
+        self.after_transaction(false);
+        self.portals = portals;
     }
 
     async fn rest_before(&mut self, retries: u32) -> Result<()> {

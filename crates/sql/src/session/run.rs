@@ -25,6 +25,8 @@ use types::{Datum, Error, Result, SqlState, Timestamp};
 const MAX_REPLANS: usize = 10;
 /// After so many of them only changes of its own tables count: other sessions may define things without pause.
 const STRICT_REPLANS: usize = 2;
+/// After so many a writer makes ATTACH PARTITION wait: partitions may come faster than plans are made for them.
+const PATIENT_REPLANS: usize = 5;
 
 impl Session {
     /// One try of [`Session::execute_prepared`]. After an error the transaction may be open still.
@@ -245,6 +247,9 @@ impl Session {
             // Definitions wait for writers: once the lock is held, the catalog cannot change
             // under the plan, but it may have before.
             if attempt > 0 {
+                if attempt >= PATIENT_REPLANS {
+                    Box::pin(self.hold_partitions(&prepared)).await?;
+                }
                 let asked = self.active_mut()?.txn.locks_asked();
                 Box::pin(self.lock_again(&lock_keys)).await?;
                 is_planned_under_locks = self.active_mut()?.txn.locks_asked() == asked;
@@ -322,10 +327,16 @@ impl Session {
         }
         let (before, now) = (prepared.catalog(), self.catalog());
         prepared.tables().into_iter().all(|(oid, _)| {
-            before.descriptor(oid) == now.descriptor(oid)
-                && before
-                    .referencing_tables(oid)
-                    .eq(now.referencing_tables(oid))
+            let Some((old, new)) = before.table(oid).zip(now.table(oid)) else {
+                return before.descriptor(oid) == now.descriptor(oid);
+            };
+            let [mut olds, mut news] = [before.partition_tree(old), now.partition_tree(new)];
+            olds.extend(before.referencing_tables(oid).cloned());
+            news.extend(now.referencing_tables(oid).cloned());
+            olds.len() == news.len()
+                && olds.iter().zip(&news).all(|(old, new)| {
+                    old.partitioning == new.partitioning && crate::ddl::treats_rows_alike(old, new)
+                })
         })
     }
 
@@ -524,7 +535,8 @@ impl Session {
     ) -> Result<()> {
         let mut checks = std::mem::take(&mut self.active_mut()?.deferred);
         self.begin_statement().await?;
-        if let Some(catalog) = self.working_catalog().cloned() {
+        let catalog = self.catalog();
+        if self.working_catalog().is_some() || checks.misses_partitions(&catalog) {
             let analyser = self.analyser();
             checks = checks.renewed(&analyser.planner(&catalog), &mut self.active_mut()?.txn)?;
         }

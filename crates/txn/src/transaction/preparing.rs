@@ -116,4 +116,9 @@ impl Transaction {
     pub fn has_asked_for(&self, key: &[u8]) -> bool {
         self.locks.contains_key(key)
     }
+
+    /// Whether it first did so after [`Transaction::locks_asked`] gave this number.
+    pub fn has_asked_since(&self, asked: usize, key: &[u8]) -> bool {
+        self.lock_log.iter().skip(asked).any(|it| it[..] == *key)
+    }
 }

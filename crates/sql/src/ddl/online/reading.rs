@@ -16,10 +16,10 @@ pub(super) const STEP_ROWS: usize = 1000;
 /// The fewest rows of a step in a table with regions: its time goes into round trips, and fewer rows would not shorten it.
 const FAR_STEP_ROWS: usize = 512;
 
-/// Locks a table as writers do, and gives its newest definition, which stays until the step has committed.
+/// Locks a table against all definitions, and gives its newest definition, which stays until the step has committed.
 pub(super) async fn hold(d: &mut DdlContext<'_>, oid: ObjectId) -> Result<Arc<Table>> {
     d.txn
-        .lock(&table_lock_key(oid), LockMode::KeyShare, d.wait)
+        .lock(&table_lock_key(oid), LockMode::Share, d.wait)
         .await?;
     d.hold_table(oid).await
 }

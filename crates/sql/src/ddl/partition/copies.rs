@@ -30,19 +30,10 @@ pub(in crate::ddl) async fn follow(
     for (oid, old) in &changed {
         let (table, known) = (current(d, *oid)?, parts::all(old));
         refuse_loss(d.catalog, old, &table)?;
-        let is_same = (
-            &table.primary_key,
-            &table.indexes,
-            &table.checks,
-            &table.foreign_keys,
-            &table.triggers,
-        ) == (
-            &old.primary_key,
-            &old.indexes,
-            &old.checks,
-            &old.foreign_keys,
-            &old.triggers,
-        );
+        // The copy of an index has its own name, options and comment.
+        let is_same = parts::all(&table) == known
+            && (&table.checks, &table.foreign_keys, &table.triggers)
+                == (&old.checks, &old.foreign_keys, &old.triggers);
         if is_same {
             continue;
         }

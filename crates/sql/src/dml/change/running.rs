@@ -205,7 +205,7 @@ impl Change {
             );
             // A row that has gone may only have got another primary key: the newest snapshot tells.
             let is_gone = found.await?;
-            if !is_gone || !may_look_again || !writer.txn.restart_statement().await? {
+            if !is_gone || !may_look_again || !writer.look_again().await? {
                 break;
             }
         }

@@ -4,13 +4,8 @@
 //! are the leaf's. An UPDATE that takes a row out of its leaf is a DELETE there and an INSERT into another.
 //!
 //! So too for a table that others inherit from, whose rows never move.
-//!
-//! A statement begins with the locks of the leaves in which it looks for rows. The leaf that a new row goes to is locked when the row
-//! comes. If a definition has changed that leaf, or a table related to it, since the statement was planned, the session undoes the statement and plans it again.
 
 use super::Writer;
-use crate::catalog::Catalog;
-use crate::catalog::descriptor::{ObjectId, Table};
 use crate::direct::AccessPath;
 use crate::dml::prepared::{Outgoing, Prepared};
 use crate::dml::routing::{Leaf, Routing};
@@ -18,27 +13,6 @@ use crate::dml::violations;
 use std::sync::Arc;
 use txn::kv::{Key, LockMode};
 use types::{Datum, Error, Result, Row, SqlState};
-
-const CHANGED: &str = "could not serialize access due to a concurrent change of a partition";
-
-/// Whether a statement has failed because its plan does not fit a partition any more.
-pub fn is_partition_changed(error: &Error) -> bool {
-    error.state == SqlState::SERIALIZATION_FAILURE && error.message == CHANGED
-}
-
-/// The tables whose definitions matter to the writers of a leaf. A level above may get a partition that takes rows from it, or lose it.
-/// Foreign keys lead from these to others, and from others to these.
-fn related_tables(catalog: &Catalog, leaf: &Arc<Table>) -> Vec<ObjectId> {
-    let mut related = Vec::new();
-    for level in catalog.with_ancestors(leaf) {
-        related.push(level.oid);
-        related.extend(catalog.referencing_tables(level.oid).map(|it| it.oid));
-    }
-    let referenced = (leaf.foreign_keys.iter()).filter_map(|it| catalog.table(it.referenced_table));
-    let referenced = referenced.flat_map(|it| catalog.with_descendants(it));
-    related.extend(referenced.map(|it| it.oid));
-    related
-}
 
 /// Whether a row is one that the parent itself stores, so that its transition tables have it already.
 fn is_own(parent: &Prepared, key: &[u8]) -> bool {
@@ -69,37 +43,13 @@ impl<'a> Writer<'a> {
         if !self.entered.insert(leaf.table.oid) {
             return Ok(());
         }
-        if self.locks_partitions && !self.txn.holds(&leaf.lock_key, LockMode::KeyShare) {
-            self.lock_leaf(leaf).await?;
+        if let Some(first_locks) = self.first_locks {
+            self.lock_leaf(leaf, first_locks).await?;
         }
         if !leaf.triggers.is_empty() {
             Box::pin(self.begin_in_leaf(parent, leaf)).await?;
         }
         Ok(())
-    }
-
-    async fn lock_leaf(&mut self, leaf: &Prepared) -> Result<()> {
-        let (key, policy) = (&leaf.lock_key, self.ctx.wait_policy());
-        self.txn.lock(key, LockMode::KeyShare, policy).await?;
-        let Ok((instance, _)) = self.ctx.effects.session() else {
-            return Ok(());
-        };
-        match types::key::is_user_key(key) {
-            true => Box::pin(instance.see_definitions()).await?,
-            false => instance.catch_up().await?,
-        }
-        let (planned, now) = (&self.ctx.catalog, instance.catalog.current());
-        if Arc::ptr_eq(planned, &now) {
-            return Ok(());
-        }
-        // A transaction that has changed the catalog itself locks all leaves when a statement begins.
-        let version = |catalog: &Catalog, oid| catalog.table(oid).map(|it| it.version);
-        let is_changed = |oid| version(planned, oid) != version(&now, oid);
-        let related = [planned, &now].map(|it| related_tables(it, &leaf.table));
-        match related.into_iter().flatten().any(is_changed) {
-            true => Err(Error::new(SqlState::SERIALIZATION_FAILURE, CHANGED)),
-            false => Ok(()),
-        }
     }
 
     pub(super) async fn before_row_in_leaf(

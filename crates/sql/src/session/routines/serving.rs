@@ -146,9 +146,13 @@ impl Session {
         tables: Vec<u32>,
         ctx: &StatementContext,
     ) -> Result<()> {
-        let catalog = self.catalog();
-        for before in tables.into_iter().filter_map(|oid| ctx.catalog.table(oid)) {
-            if catalog
+        let Some(working) = self.active.as_ref().and_then(|it| it.working.as_ref()) else {
+            return Ok(());
+        };
+        // What others can define beside a writer does it no harm.
+        let own = (tables.into_iter()).filter(|oid| working.changes.contains_key(oid));
+        for before in own.filter_map(|oid| ctx.catalog.table(oid)) {
+            if (working.catalog)
                 .table(before.oid)
                 .is_none_or(|now| now.version != before.version)
             {
