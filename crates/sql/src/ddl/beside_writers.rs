@@ -40,6 +40,11 @@ impl DdlContext<'_> {
         oid: ObjectId,
         changes: &[TableChange],
     ) -> Result<Arc<Table>> {
+        // Writers of that release count on their lock to keep a table's partitions.
+        let attaches = matches!(changes, [TableChange::Attach(..)]);
+        if attaches && self.may_meet_release_0_1().await? {
+            return self.lock_table(oid).await;
+        }
         let is_narrow = |change| {
             (self.catalog.table(oid)).is_some_and(|it| !locks_several(self.catalog, it, change))
         };

@@ -102,6 +102,16 @@ impl DdlContext<'_> {
         self.statement.xmin_of(self.txn.id())
     }
 
+    /// Whether the cluster's upgrade from that release is not finalized.
+    pub(super) async fn may_meet_release_0_1(&self) -> Result<bool> {
+        if let Ok((instance, _)) = self.statement.effects.session()
+            && let Some(cluster) = instance.cluster.get()
+        {
+            return Ok(cluster.cluster_version().await? < types::Release::V0_2);
+        }
+        Ok(false)
+    }
+
     pub(super) fn is_superuser(&self) -> bool {
         self.rights().is_superuser
     }

@@ -14,7 +14,7 @@ use crate::query::names::object_name;
 use sqlparser::ast::{self, Expr, IndexType};
 use std::sync::Arc;
 use types::packed::ltree::LTREE;
-use types::{Error, Release, Result, SqlState, SqlType};
+use types::{Error, Result, SqlState, SqlType};
 
 /// A text of up to so many characters leaves room in a key for other columns.
 const SHORT_TEXT_CHARS: u32 = 2048;
@@ -290,13 +290,7 @@ pub(super) async fn follow_types(
 
 /// Whether an index of this kind has to stay without entries for now: nodes of release 0.1 may run, which could not read its definition.
 pub(super) async fn awaits_upgrade(d: &DdlContext<'_>, kind: &IndexKind) -> Result<bool> {
-    if *kind == IndexKind::Extents
-        && let Ok((instance, _)) = d.statement.effects.session()
-        && let Some(cluster) = instance.cluster.get()
-    {
-        return Ok(cluster.cluster_version().await? < Release::V0_2);
-    }
-    Ok(false)
+    Ok(*kind == IndexKind::Extents && d.may_meet_release_0_1().await?)
 }
 
 fn is_ordered(method: &str) -> bool {

@@ -37,7 +37,7 @@ pub(super) async fn apply(
         TableChange::Attach(name, bound) => {
             return Box::pin(super::partition::attach_named(d, table, name, bound)).await;
         }
-        TableChange::Detach(name) => {
+        TableChange::Detach { name, .. } => {
             return Box::pin(super::partition::detach(d, table, name)).await;
         }
         TableChange::Inherit(parent) => {

@@ -599,10 +599,7 @@ impl Session {
         let run = async |d: &mut DdlContext<'_>| ddl::execute(definition, d).await;
         let is_concurrent = match definition {
             ast::Statement::CreateIndex(create) => create.concurrently,
-            ast::Statement::Drop { object_type, .. } => {
-                *object_type == ast::ObjectType::Index && self.is_alone
-            }
-            _ => false,
+            other => syntax::drops_concurrently(other) && self.is_alone,
         };
         match is_concurrent {
             true => self.with_short_waits(run).await,
@@ -658,7 +655,7 @@ impl Session {
         self.refuse_if_read_only("a definition")?;
         let run = async |d: &mut DdlContext<'_>| ddl::extra::execute(definition, d).await;
         if let syntax::ExtraStatement::AlterRelation { changes, .. } = definition
-            && matches!(changes[..], [syntax::TableChange::Detach(_)])
+            && matches!(changes[..], [syntax::TableChange::Detach { concurrently, .. }] if concurrently)
             && self.is_alone
         {
             return self.with_short_waits(run).await;

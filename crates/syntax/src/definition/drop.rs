@@ -8,6 +8,11 @@ use crate::statement::Statement;
 use sqlparser::ast::{self, DropExtension, ObjectType, ReferentialAction};
 use types::Result;
 
+/// Whether it is DROP INDEX CONCURRENTLY. The tree has no place for that word but the one of PURGE, which PostgreSQL lacks.
+pub fn drops_concurrently(statement: &ast::Statement) -> bool {
+    matches!(statement, ast::Statement::Drop { purge: true, .. })
+}
+
 impl Parser<'_> {
     /// After DROP.
     pub fn drop(&mut self) -> Result<Statement> {
@@ -37,10 +42,7 @@ impl Parser<'_> {
             _ => return Err(foreign::refuse(self, foreign::DROP)),
         };
         self.next();
-        if kind == ObjectType::Index {
-            // Indexes go without stopping others anyway.
-            self.eat(K::Concurrently);
-        }
+        let concurrently = kind == ObjectType::Index && self.eat(K::Concurrently);
         let if_exists = self.if_exists();
         let names = match kind {
             ObjectType::Role | ObjectType::User => self.list(|p| Ok(vec![p.role()?].into()))?,
@@ -62,7 +64,7 @@ impl Parser<'_> {
             names,
             cascade,
             restrict,
-            purge: false,
+            purge: concurrently,
             temporary: false,
             table: None,
         }))

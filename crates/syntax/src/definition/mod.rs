@@ -35,6 +35,7 @@ mod user_type;
 mod view;
 
 pub use constraint::{CheckClause, two_lists};
+pub use drop::drops_concurrently;
 pub use exclusion::ExclusionClause;
 pub use extra::{
     AlterSequence, AttributeChange, DatabaseOptions, DomainChange, ExtraStatement, RoleChange,

@@ -105,10 +105,11 @@ impl Parser<'_> {
         if self.at(K::Finalize) {
             return Err(Error::unsupported("DETACH PARTITION … FINALIZE"));
         }
-        if self.eat(K::Concurrently) {
+        let concurrently = self.eat(K::Concurrently);
+        if concurrently {
             self.leave_out("CONCURRENTLY", super::unkept::Unkept::Detach);
         }
-        Ok(Some(TableChange::Detach(name)))
+        Ok(Some(TableChange::Detach { name, concurrently }))
     }
 
     /// What stands in parentheses after `PARTITION OF parent`. Its columns have no type.

@@ -25,7 +25,10 @@ pub enum TableChange {
     Deferral(Ident, Option<ConstraintCharacteristics>),
     Logged(bool),
     Attach(ObjectName, super::PartitionBound),
-    Detach(ObjectName),
+    Detach {
+        name: ObjectName,
+        concurrently: bool,
+    },
     Inherit(ObjectName),
     NoInherit(ObjectName),
     /// `ALTER INDEX … ATTACH PARTITION`.

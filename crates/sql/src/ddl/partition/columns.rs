@@ -27,7 +27,7 @@ pub(in crate::ddl) async fn alter(
     }
     d.jobs = None;
     // These lock the partitions that they concern, and leave the others to their writers.
-    if matches!(change, TableChange::Attach(..) | TableChange::Detach(_)) {
+    if matches!(change, TableChange::Attach(..) | TableChange::Detach { .. }) {
         return table_change::apply(d, table, change).await;
     }
     let tree = lock_tree(d, table.oid).await?;
