@@ -179,17 +179,22 @@ impl AccessPath {
     /// The path with what one execution makes of its condition: rows are not compared with each value of a long list.
     pub fn for_execution(&self, params: &[Datum], ctx: &StatementContext) -> Cow<'_, AccessPath> {
         match &self.residual {
-            Some(residual) if residual.has_long_list() => Cow::Owned(AccessPath {
-                codec: self.codec.clone(),
-                locator: self.locator.clone(),
-                probe: self.probe.clone(),
-                residual: Some(residual.with_sets(params, ctx)),
-                condition: self.condition.clone(),
-                others: Vec::new(),
-                partitions: self.partitions.clone(),
-                deriving: None,
-                ..*self
-            }),
+            Some(residual)
+                if residual.has_long_list()
+                    || residual.has_costly_constant(params) && !self.is_point() =>
+            {
+                Cow::Owned(AccessPath {
+                    codec: self.codec.clone(),
+                    locator: self.locator.clone(),
+                    probe: self.probe.clone(),
+                    residual: Some(residual.with_constants(params, ctx).with_sets(params, ctx)),
+                    condition: self.condition.clone(),
+                    others: Vec::new(),
+                    partitions: self.partitions.clone(),
+                    deriving: None,
+                    ..*self
+                })
+            }
             _ => Cow::Borrowed(self),
         }
     }

@@ -239,6 +239,11 @@ impl Scalar {
 
     /// The same once the parameters are known.
     pub fn makes_large_value(&self, params: &[Datum]) -> bool {
+        self.grows(params) || self.any(&mut |node| node.standing(&[], params).is_some_and(is_large))
+    }
+
+    /// Whether it makes much of little.
+    pub fn grows(&self, params: &[Datum]) -> bool {
         self.any(&mut |node| match node {
             Scalar::Call { function, .. } if function.name == SLOW_BY_DESIGN => true,
             Scalar::Call {
@@ -248,8 +253,18 @@ impl Scalar {
             } => size_argument(function.name)
                 .and_then(|size| arguments.get(size))
                 .is_some_and(|size| !size.is_small(params)),
-            _ => node.standing(&[], params).is_some_and(is_large),
+            _ => false,
         })
+    }
+
+    /// Whether it holds each row against a large text or document. DataFusion would copy that for every few rows.
+    pub fn repeats_large_value(&self, params: &[Datum]) -> bool {
+        let is_copied = |value: &Datum| match value {
+            Datum::Jsonb(document) => document.memory_size() >= LARGE_VALUE_BYTES,
+            other => is_large(other),
+        };
+        !self.is_row_independent()
+            && self.any(&mut |node| node.standing(&[], params).is_some_and(is_copied))
     }
 
     fn is_small(&self, params: &[Datum]) -> bool {

@@ -125,7 +125,9 @@ impl Compiler<'_> {
                 }
             }
             Expr::ScalarFunction(call) => {
-                if let Some(own) = FunctionUdf::of(&call.func) {
+                if let Some(own) = FunctionUdf::of(&call.func)
+                    && call.func.name() != "coalesce"
+                {
                     return Some(Scalar::Call {
                         function: own.function.clone(),
                         integers: super::integers::IntegerOperator::of(&own.function),

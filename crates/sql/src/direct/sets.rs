@@ -2,7 +2,8 @@
 //!
 //! `a IN (…)`, `a = ANY (…)` and `a = 1 AND b = 2 OR a = 3 AND b = 4 OR …`, which is what `(a, b) IN (…)` means,
 //! cost a comparison for each row and value. Where the values are the same for all rows, an execution
-//! puts a sorted set in the list's place before it looks at rows ([`Scalar::with_sets`]).
+//! puts a sorted set in the list's place before it looks at rows ([`Scalar::with_sets`]). It also computes once what is made of a
+//! text, a document or an array and of no row, such as `to_tsquery($1)`.
 
 use super::scalar::Scalar;
 use crate::context::StatementContext;
@@ -72,6 +73,36 @@ fn order(left: &[Datum], right: &[Datum], blank_padded: bool) -> Ordering {
 }
 
 impl Scalar {
+    /// Whether [`Scalar::with_constants`] saves more than it costs.
+    pub(crate) fn has_costly_constant(&self, params: &[Datum]) -> bool {
+        let mut is_long = |node: &Scalar| {
+            matches!(
+                node.standing(&[], params),
+                Some(Datum::Text(_) | Datum::Json(_) | Datum::Jsonb(_) | Datum::Array(_))
+            )
+        };
+        self.any(&mut |part| part.is_constant_call(params) && part.any(&mut is_long))
+    }
+
+    /// The expression for one execution. A part that fails stays as it is: no row may come to it.
+    pub(crate) fn with_constants(&self, params: &[Datum], ctx: &StatementContext) -> Scalar {
+        let mut folded = self.clone();
+        folded.rewrite(&mut |part| {
+            let value = part
+                .is_constant_call(params)
+                .then(|| part.eval(&[], params, ctx));
+            value?.ok().map(Scalar::Constant)
+        });
+        folded
+    }
+
+    fn is_constant_call(&self, params: &[Datum]) -> bool {
+        matches!(self, Scalar::Call { .. } | Scalar::Cast { .. })
+            && is_fixed(self)
+            && !self.waits()
+            && !self.grows(params)
+    }
+
     /// Whether [`Scalar::with_sets`] has something to do.
     pub(super) fn has_long_list(&self) -> bool {
         match self {

@@ -110,9 +110,9 @@ pub(super) fn substring(text: &str, start: i32, length: Option<i32>) -> Result<&
     let from = start.max(1);
     let taken = usize::try_from(end.saturating_sub(from)).unwrap_or(0);
     let skipped = usize::try_from(from - 1).unwrap_or(0);
-    if text.is_ascii() {
-        let from = skipped.min(text.len());
-        return Ok(&text[from..from.saturating_add(taken).min(text.len())]);
+    let to = skipped.saturating_add(taken).min(text.len());
+    if text.as_bytes()[..to].is_ascii() {
+        return Ok(&text[skipped.min(to)..to]);
     }
     let rest = skip_characters(text, skipped);
     Ok(&rest[..rest.len() - skip_characters(rest, taken).len()])

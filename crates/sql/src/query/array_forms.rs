@@ -7,8 +7,9 @@
 
 use super::errors::external;
 use crate::arrow_bridge::{arrays, arrow_type, list_of, list_of_whole, relabelled};
+use datafusion::arrow::array::{ArrayRef, new_null_array};
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::Result as DfResult;
+use datafusion::common::{Result as DfResult, ScalarValue};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, LogicalPlan, LogicalPlanBuilder, ScalarFunctionArgs, ScalarUDF,
     ScalarUDFImpl, Signature, Volatility,
@@ -81,14 +82,25 @@ impl ScalarUDFImpl for Relabel {
         let Some(value) = args.args.into_iter().next() else {
             return Err(super::functions::broken("an array without a value"));
         };
-        let array = value.into_array(rows)?;
+        // The answer of a subquery is not copied for each row.
+        if matches!(value, ColumnarValue::Scalar(_))
+            && self.signature.volatility != Volatility::Volatile
+        {
+            let one = self.convert(value.into_array(1)?)?;
+            return ScalarValue::try_from_array(&one, 0).map(ColumnarValue::Scalar);
+        }
+        self.convert(value.into_array(rows)?)
+            .map(ColumnarValue::Array)
+    }
+}
+
+impl Relabel {
+    fn convert(&self, array: ArrayRef) -> DfResult<ArrayRef> {
         if array.data_type() == &DataType::Null {
-            return Ok(ColumnarValue::Array(
-                datafusion::arrow::array::new_null_array(&self.to, array.len()),
-            ));
+            return Ok(new_null_array(&self.to, array.len()));
         }
         if array.data_type() == &self.to {
-            return Ok(ColumnarValue::Array(array));
+            return Ok(array);
         }
         // A plan may hold elements in another Arrow type than that of their SQL type.
         let found = match relabelled(&array, &self.to).map_err(external)? {
@@ -100,8 +112,6 @@ impl ScalarUDFImpl for Relabel {
                     .map_err(external)?
             }
         };
-        found
-            .map(ColumnarValue::Array)
-            .ok_or_else(|| super::functions::broken("an array that is none"))
+        found.ok_or_else(|| super::functions::broken("an array that is none"))
     }
 }

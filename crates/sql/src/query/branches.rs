@@ -3,10 +3,13 @@
 use super::binder::{Binder, constant, literal};
 use super::coerce::common_type;
 use super::expressions::Site;
+use super::functions::FunctionUdf;
 use super::scope::Typed;
+use crate::functions::{ScalarFunction, Volatility, signature};
 use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::{Expr, Operator};
 use sqlparser::ast;
+use std::sync::Arc;
 use types::{Datum, Result, SqlType};
 
 impl Binder<'_> {
@@ -86,4 +89,19 @@ impl Binder<'_> {
         }
         Ok(super::casts::cast_expr(item.expr, &item.ty, to, false))
     }
+}
+
+/// COALESCE of a subquery's value and a constant, as a call. A CASE would have the subquery twice, and DataFusion would copy its value
+/// into every row.
+pub(super) fn or_constant(value: Expr, constant: Expr, ty: SqlType) -> Typed {
+    let function = ScalarFunction {
+        strict: false,
+        evaluate: |_, arguments| Ok(arguments[usize::from(arguments[0].is_null())].clone()),
+        ..signature(
+            "coalesce(anyelement, anyelement) anyelement",
+            Volatility::Immutable,
+        )
+    };
+    let call = FunctionUdf::new(Arc::new(function), vec![ty.clone(); 2], ty.clone());
+    Typed::new(call.call(vec![value, constant]), ty)
 }

@@ -222,6 +222,17 @@ impl Binder<'_> {
             "coalesce" if !arguments.is_empty() => {
                 let bound = self.coalesce(arguments, "COALESCE")?;
                 let ty = bound[0].ty.clone();
+                let is_query = |it: &Expr| Ok(matches!(it, Expr::ScalarSubquery(_)));
+                if let [value, last] = &bound[..]
+                    && matches!(last.expr, Expr::Literal(..))
+                    && value.expr.exists(is_query).unwrap_or(false)
+                {
+                    return Ok(super::branches::or_constant(
+                        value.expr.clone(),
+                        last.expr.clone(),
+                        ty,
+                    ));
+                }
                 let mut bound = bound.into_iter();
                 let last = bound.next_back().map(|b| b.expr);
                 let branches: Vec<Expr> =
@@ -482,16 +493,9 @@ impl Binder<'_> {
             ty.without_array().clone(),
             Vec::new(),
         )));
-        let scalar = Expr::ScalarSubquery(subquery);
-        let case = datafusion::logical_expr::expr::Case::new(
-            None,
-            vec![(
-                Box::new(Expr::IsNotNull(Box::new(scalar.clone()))),
-                Box::new(super::array_forms::collected(scalar, &ty)),
-            )],
-            Some(Box::new(super::binder::literal(&empty, &ty)?)),
-        );
-        Ok(Typed::new(Expr::Case(case), ty))
+        let rows = super::array_forms::collected(Expr::ScalarSubquery(subquery), &ty);
+        let empty = super::binder::literal(&empty, &ty)?;
+        Ok(super::branches::or_constant(rows, empty, ty))
     }
 }
 

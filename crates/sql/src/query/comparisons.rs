@@ -62,6 +62,49 @@ fn with_elements<const OP: u8, const ALL: bool>(
     })
 }
 
+/// `= ANY` or `<> ALL` of one array for many values, which are looked up instead of compared with each element.
+pub(super) struct SortedElements<'a> {
+    /// Without NULLs.
+    elements: Vec<&'a Datum>,
+    has_null: bool,
+    is_negated: bool,
+}
+
+impl<'a> SortedElements<'a> {
+    /// Sorting costs about as much as so many passes over the elements.
+    const LEAST_ROWS: usize = 32;
+
+    /// Whether so many calls of the function with one array are to be answered by one of these.
+    pub fn serves(function: &ScalarFunction, rows: usize) -> bool {
+        rows >= Self::LEAST_ROWS && matches!(function.name, "op = any" | "op <> all")
+    }
+
+    /// `None` for NULL and for an empty array.
+    pub fn new(function: &ScalarFunction, array: &'a Datum) -> Option<Self> {
+        let Datum::Array(array) = array else {
+            return None;
+        };
+        let mut elements = Vec::from_iter(array.elements.iter().filter(|it| !it.is_null()));
+        elements.sort_unstable_by(|a, b| a.compare(b));
+        (!array.elements.is_empty()).then_some(SortedElements {
+            has_null: elements.len() < array.elements.len(),
+            elements,
+            is_negated: function.name == "op <> all",
+        })
+    }
+
+    pub fn test(&self, value: &Datum) -> Option<bool> {
+        if value.is_null() {
+            return None;
+        }
+        let is_found = self
+            .elements
+            .binary_search_by(|it| it.compare(value))
+            .is_ok();
+        (is_found || !self.has_null).then_some(is_found != self.is_negated)
+    }
+}
+
 pub(super) fn function(
     name: &'static str,
     arguments: Vec<ArgType>,

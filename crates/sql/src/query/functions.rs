@@ -7,13 +7,14 @@
 //! Evaluation, first that fits: a vectorised kernel of `kernels` for arithmetic, the overload's
 //! own Arrow kernel, or row by row through its `Datum` function.
 
+use super::comparisons::SortedElements;
 use super::errors::{external, from_datafusion};
 use super::kernels;
 use super::statement::Statement;
 use crate::arrow_bridge::{array_from_datums, arrow_type, datum_at, null_scalar, scalar_value};
 use crate::context::StatementContext;
 use crate::functions::{ScalarFunction, Volatility};
-use datafusion::arrow::array::{Array, ArrayRef};
+use datafusion::arrow::array::{Array, ArrayRef, BooleanArray};
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::{DataFusionError, Result as DfResult};
 use datafusion::logical_expr::interval_arithmetic::Interval;
@@ -126,6 +127,16 @@ impl FunctionUdf {
         arrays: &[ArrayRef],
         rows: usize,
     ) -> Result<ArrayRef> {
+        if SortedElements::serves(&self.function, rows)
+            && let ([values, array], [value_type, array_type]) = (arrays, &self.argument_types[..])
+            && (values.len(), array.len()) == (rows, 1)
+            && let Some(sorted) =
+                SortedElements::new(&self.function, &datum_at(array, 0, array_type)?)
+        {
+            context.cancel.check()?;
+            let found = (0..rows).map(|row| Ok(sorted.test(&datum_at(values, row, value_type)?)));
+            return Ok(Arc::new(found.collect::<Result<BooleanArray>>()?));
+        }
         let mut results = Vec::with_capacity(rows);
         let mut arguments = vec![Datum::Null; arrays.len()];
         let mut memory = context.large_values.kept_rows();

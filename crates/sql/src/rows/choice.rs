@@ -307,11 +307,9 @@ impl RowPlans {
                     Err(what) => return Ok(Verdict::Refused(self.refusal.get_or_init(|| what))),
                 },
             };
-            if kept
-                .plan
-                .growing
-                .iter()
-                .any(|it| it.makes_large_value(params))
+            // DataFusion computes apart from the session, which then hears a cancel request at once. But it follows no index.
+            if kept.plan.growing.iter().any(|it| it.grows(params))
+                || self.tables().stored.is_empty() && kept.has_large_value(params)
             {
                 return Ok(Verdict::Refused("large values"));
             } else if !kept.is_cheaper(ctx) {
@@ -354,9 +352,8 @@ impl RowPlans {
             Some("phantom.executor set to datafusion")
         } else if request.params.len() < request.query.parameter_types.len()
             && request.purpose != Purpose::Explain
-            || request.params.iter().any(is_large)
         {
-            Some("large or missing parameters")
+            Some("missing parameters")
         } else {
             self.refusal.get().copied()
         }
@@ -445,6 +442,15 @@ impl Kept {
                 < CHECK_MICROS
     }
 
+    fn has_large_value(&self, params: &[Datum]) -> bool {
+        params.iter().any(is_large)
+            || self
+                .plan
+                .growing
+                .iter()
+                .any(|it| it.makes_large_value(params))
+    }
+
     fn rival_work(&self, ctx: &StatementContext) -> f64 {
         if ctx.settings.executor == Executor::Rows {
             f64::INFINITY
@@ -473,7 +479,7 @@ impl Kept {
     /// Makes attempts until one has all its reads. What takes long does so on the threads for that.
     async fn run(&self, given: &Given<'_>, reads: &mut Reads, limit: f64) -> Flow<Answer> {
         let expected = f64::from(self.expected.load(Relaxed));
-        let mut is_long = expected > SHORT_WORK * 0.75;
+        let mut is_long = expected > SHORT_WORK * 0.75 || self.has_large_value(given.params);
         let wanted = self.plan.calls_routines.then(Arc::<Wanted>::default);
         let ctx = (wanted.as_ref()).map(|it| Box::new(given.ctx.for_attempts(it)));
         let given = &Given {

@@ -74,6 +74,8 @@ pub struct Made {
     pub origins: Vec<Origin>,
     pub nodes: usize,
     pub growing: Vec<Scalar>,
+    /// See [`Scalar::repeats_large_value`].
+    pub repeats_large_value: bool,
     pub calls_routines: bool,
     /// The queries around the one that is being bound, the innermost last.
     pub scopes: Vec<Scope>,
@@ -136,6 +138,7 @@ impl Planner<'_> {
             growing,
             calls_routines,
             repeats_bodies,
+            repeats_large_value,
             steps,
             batch_rows,
             batch_pairs,
@@ -144,7 +147,9 @@ impl Planner<'_> {
             ..
         } = self.made;
         let tested = |(table, work): (&Slot, &f64)| Some(batch_rows.get(table)? * work);
+        let work = estimate.once + estimate.until(rows);
         let batch_work = steps as f64 * cost::BATCH_STEP
+            + f64::from(u8::from(repeats_large_value)) * work * cost::BATCH_COPIES
             + f64::from(repeats_bodies) * cost::BATCH_CALLS
             + batch_rows.values().sum::<f64>() * cost::BATCH_ROW
             + batch_tests.iter().filter_map(tested).sum::<f64>()
@@ -156,7 +161,7 @@ impl Planner<'_> {
             nodes,
             growing,
             calls_routines,
-            work: estimate.once + estimate.until(rows),
+            work,
             batch_work,
             assumed,
         })

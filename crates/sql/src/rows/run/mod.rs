@@ -95,9 +95,10 @@ pub struct Given<'e> {
 /// What a node keeps from loop to loop.
 #[derive(Clone)]
 enum State {
-    /// Rows that a filter has tested; at first the state of all nodes.
-    Tested(u32),
-    Tests(Rc<[Scalar]>),
+    /// Rows that it was given; at first the state of all nodes.
+    Counted(u32),
+    /// Its expressions, with their constant parts computed.
+    Folded(Rc<[Scalar]>),
     Table(Rc<Table>),
     /// The last key that a scan has looked up without a cursor, and its row.
     Found(Vec<u8>, Option<txn::kv::Value>),
@@ -149,7 +150,7 @@ pub fn attempt(
         reads,
         draws,
         slots,
-        states: vec![State::Tested(0); plan.nodes],
+        states: vec![State::Counted(0); plan.nodes],
         cursors: cursors::Cursors::new(&given.ctx.view, plan.nodes),
         results: FxHashMap::default(),
         working: FxHashMap::default(),
@@ -283,7 +284,7 @@ impl<'e> Execution<'e> {
                 }
             }),
             Step::Compute(values) => self.run(input, &mut |it| {
-                it.compute(values)?;
+                it.compute_at(node, values)?;
                 consumer(it)
             }),
             Step::Unnest { sets, keeps_row } => {

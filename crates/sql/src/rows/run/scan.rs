@@ -77,7 +77,7 @@ impl<'e> Execution<'e> {
         if found?.is_some() {
             return Ok(());
         }
-        let value = match std::mem::replace(&mut self.states[node.id], State::Tested(0)) {
+        let value = match std::mem::replace(&mut self.states[node.id], State::Counted(0)) {
             State::Found(last, value) if last == key => value,
             _ => self.get(&key)?,
         };

@@ -12,7 +12,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use types::Datum;
 
-/// After so many rows it pays to compute the constant parts of a filter, and to make sets of its lists.
+/// After so many rows it pays to compute the constant parts of expressions, and to make sets of lists.
 const ROWS_BEFORE_FOLDING: u32 = 8;
 /// With a list of so many values it pays from the second row on.
 const LONG_LIST: usize = 64;
@@ -34,26 +34,46 @@ impl Execution<'_> {
         Ok(())
     }
 
+    /// The same for each row of a node.
+    pub(super) fn compute_at(&mut self, node: &Node, values: &[(Slot, Arc<Value>)]) -> Flow {
+        let scalars = || values.iter().map(|(_, value)| &value.scalar);
+        match &mut self.states[node.id] {
+            State::Folded(folded) => {
+                let folded = Rc::clone(folded);
+                for ((slot, value), scalar) in values.iter().zip(&*folded) {
+                    self.run_subqueries(value)?;
+                    self.slots[*slot] = self.eval(scalar)?;
+                }
+                return Ok(());
+            }
+            State::Counted(ROWS_BEFORE_FOLDING)
+                if scalars().any(|it| it.has_costly_constant(&self.slots)) =>
+            {
+                let folded = scalars().map(|it| it.with_constants(&self.slots, self.ctx));
+                self.states[node.id] = State::Folded(folded.collect());
+            }
+            State::Counted(rows) => *rows = rows.saturating_add(1),
+            _ => {}
+        }
+        self.compute(values)
+    }
+
     pub(super) fn meets(&mut self, filter: &Node, conditions: &[Arc<Value>]) -> Flow<bool> {
         let is_long = |it: &Arc<Value>| matches!(&it.scalar, Scalar::InList { list, .. } if list.len() >= LONG_LIST);
         match &mut self.states[filter.id] {
-            State::Tested(rows)
+            State::Counted(rows)
                 if *rows == ROWS_BEFORE_FOLDING || *rows == 1 && conditions.iter().any(is_long) =>
             {
-                self.states[filter.id] = State::Tests(
-                    conditions
-                        .iter()
-                        .map(|it| self.folded(&it.scalar))
-                        .collect(),
-                )
+                self.states[filter.id] =
+                    State::Folded(conditions.iter().map(|it| self.folded(it)).collect())
             }
-            State::Tested(rows) => *rows += 1,
+            State::Counted(rows) => *rows += 1,
             _ => {}
         }
         for (at, condition) in conditions.iter().enumerate() {
             self.run_subqueries(condition)?;
             let test = match &self.states[filter.id] {
-                State::Tests(tests) => &tests[at],
+                State::Folded(tests) => &tests[at],
                 _ => &condition.scalar,
             };
             if !test.holds(&self.slots, &self.slots, self.ctx)? {
@@ -64,8 +84,18 @@ impl Execution<'_> {
     }
 
     /// A part that fails stays as it is: no row may come to it.
-    fn folded(&self, condition: &Scalar) -> Scalar {
-        let mut folded = condition.clone();
+    fn folded(&self, condition: &Value) -> Scalar {
+        let mut folded = condition.scalar.clone();
+        for Subquery { slot, asked, .. } in &condition.subqueries {
+            if let Asked::Rows(Test::Single, output) = asked
+                && let Some(kept) = self.results.get(&output.node.id)
+            {
+                folded.rewrite(&mut |part| {
+                    matches!(part, Scalar::Column(read) if read == slot)
+                        .then(|| Scalar::Constant(kept.rows.get(0)[0].clone()))
+                });
+            }
+        }
         folded.rewrite(&mut |part| {
             part.is_row_independent()
                 .then(|| self.eval(part).ok().map(Scalar::Constant))
