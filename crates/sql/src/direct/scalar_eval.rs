@@ -203,8 +203,12 @@ impl Scalar {
                     (Datum::Null, _) | (_, Datum::Null) => Ok(None),
                     (Datum::Text(text), Datum::Text(pattern)) => {
                         let matched = match kind {
-                            LikeKind::Sensitive => comparison::like(text, pattern, *escape)?,
-                            LikeKind::Insensitive => comparison::ilike(text, pattern, *escape)?,
+                            LikeKind::Sensitive => {
+                                comparison::like(text, pattern, *escape, &ctx.cancel)?
+                            }
+                            LikeKind::Insensitive => {
+                                comparison::ilike(text, pattern, *escape, &ctx.cancel)?
+                            }
                         };
                         Ok(Some(matched != *negated))
                     }

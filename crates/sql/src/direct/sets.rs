@@ -87,6 +87,10 @@ impl Scalar {
     /// The expression for one execution. A part that fails stays as it is: no row may come to it.
     pub(crate) fn with_constants(&self, params: &[Datum], ctx: &StatementContext) -> Scalar {
         let mut folded = self.clone();
+        // One part may change a setting that another reads.
+        if self.is_volatile() {
+            return folded;
+        }
         folded.rewrite(&mut |part| {
             let value = part
                 .is_constant_call(params)

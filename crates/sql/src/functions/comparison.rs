@@ -6,6 +6,7 @@
 use super::Registry;
 use super::arithmetic::{add, wrong_arguments};
 use super::strings::{map_case, one_case};
+use crate::cancel::CancelToken;
 use std::cmp::Ordering;
 use types::{Datum, Error, Result, SqlState, SqlType};
 
@@ -77,15 +78,25 @@ pub fn same(a: &Datum, b: &Datum, blank_padded: bool) -> bool {
 
 /// Whether `text` is LIKE `pattern`; `%` is any string, `_` any character, `escape` (none: no escape)
 /// takes the next one literally.
-pub fn like(text: &str, pattern: &str, escape: Option<char>) -> Result<bool> {
+pub fn like(text: &str, pattern: &str, escape: Option<char>, cancel: &CancelToken) -> Result<bool> {
     let pattern = compile_like(pattern, escape)?;
-    Ok(match_like(text, &pattern))
+    match_like(text, &pattern, cancel)
 }
 
 /// As [`like`] with letter case ignored.
-pub fn ilike(text: &str, pattern: &str, escape: Option<char>) -> Result<bool> {
+pub fn ilike(
+    text: &str,
+    pattern: &str,
+    escape: Option<char>,
+    cancel: &CancelToken,
+) -> Result<bool> {
     let escape = escape.map(|c| one_case(c, false));
-    like(&map_case(text, false), &map_case(pattern, false), escape)
+    like(
+        &map_case(text, false),
+        &map_case(pattern, false),
+        escape,
+        cancel,
+    )
 }
 
 /// LIKE of a text with a nondeterministic collation. What stands between two wildcards matches all that is equal to it.
@@ -178,24 +189,32 @@ fn compile_like(pattern: &str, escape: Option<char>) -> Result<Vec<LikeToken>> {
     Ok(tokens)
 }
 
+/// Steps of a match between two looks at the cancel token: about a tenth of a millisecond.
+const CANCEL_CHECK_STEPS: u64 = 1 << 16;
+
 /// Goes back to the last % only, so the time is at most length × tokens.
-fn match_like(text: &str, tokens: &[LikeToken]) -> bool {
+fn match_like(text: &str, tokens: &[LikeToken], cancel: &CancelToken) -> Result<bool> {
     let mut at = text.chars();
     let mut token = 0;
     let mut retry: Option<(usize, std::str::Chars<'_>)> = None;
+    let mut steps = 0_u64;
     loop {
+        steps += 1;
+        if steps.is_multiple_of(CANCEL_CHECK_STEPS) {
+            cancel.check()?;
+        }
         match tokens.get(token) {
             Some(LikeToken::AnyString) => {
                 token += 1;
                 if token == tokens.len() {
-                    return true;
+                    return Ok(true);
                 }
                 retry = Some((token, at.clone()));
                 continue;
             }
             Some(expected) => {
                 let matched = match (expected, at.next()) {
-                    (_, None) => return false,
+                    (_, None) => return Ok(false),
                     (LikeToken::Character(want), Some(c)) => *want == c,
                     (_, Some(_)) => true,
                 };
@@ -204,18 +223,18 @@ fn match_like(text: &str, tokens: &[LikeToken]) -> bool {
                     continue;
                 }
             }
-            None if at.as_str().is_empty() => return true,
+            None if at.as_str().is_empty() => return Ok(true),
             None => {}
         }
         match &mut retry {
             Some((from, rest)) => {
                 if rest.next().is_none() {
-                    return false;
+                    return Ok(false);
                 }
                 token = *from;
                 at = rest.clone();
             }
-            None => return false,
+            None => return Ok(false),
         }
     }
 }
@@ -223,17 +242,18 @@ fn match_like(text: &str, tokens: &[LikeToken]) -> bool {
 fn like_operator(
     name: &'static str,
     args: &[Datum],
-    matches: fn(&str, &str, Option<char>) -> Result<bool>,
+    matches: fn(&str, &str, Option<char>, &CancelToken) -> Result<bool>,
     negated: bool,
+    cancel: &CancelToken,
 ) -> Result<Datum> {
     match args {
-        [Datum::Text(text), Datum::Text(pattern)] => {
-            Ok(Datum::Bool(matches(text, pattern, Some('\\'))? != negated))
-        }
+        [Datum::Text(text), Datum::Text(pattern)] => Ok(Datum::Bool(
+            matches(text, pattern, Some('\\'), cancel)? != negated,
+        )),
         [Datum::Bytea(bytes), Datum::Bytea(pattern)] => {
             let (text, pattern) = (as_characters(bytes), as_characters(pattern));
             Ok(Datum::Bool(
-                matches(&text, &pattern, Some('\\'))? != negated,
+                matches(&text, &pattern, Some('\\'), cancel)? != negated,
             ))
         }
         _ => Err(wrong_arguments(name)),
@@ -248,18 +268,18 @@ pub(super) fn as_characters(bytes: &[u8]) -> String {
 pub(super) fn register(registry: &mut Registry) {
     let text = [SqlType::Text, SqlType::Text];
     for types in [&text, &[SqlType::Bytea, SqlType::Bytea]] {
-        add(registry, "op ~~", types, SqlType::Bool, |_, args| {
-            like_operator("op ~~", args, like, false)
+        add(registry, "op ~~", types, SqlType::Bool, |ctx, args| {
+            like_operator("op ~~", args, like, false, &ctx.cancel)
         });
-        add(registry, "op !~~", types, SqlType::Bool, |_, args| {
-            like_operator("op !~~", args, like, true)
+        add(registry, "op !~~", types, SqlType::Bool, |ctx, args| {
+            like_operator("op !~~", args, like, true, &ctx.cancel)
         });
     }
-    add(registry, "op ~~*", &text, SqlType::Bool, |_, args| {
-        like_operator("op ~~*", args, ilike, false)
+    add(registry, "op ~~*", &text, SqlType::Bool, |ctx, args| {
+        like_operator("op ~~*", args, ilike, false, &ctx.cancel)
     });
-    add(registry, "op !~~*", &text, SqlType::Bool, |_, args| {
-        like_operator("op !~~*", args, ilike, true)
+    add(registry, "op !~~*", &text, SqlType::Bool, |ctx, args| {
+        like_operator("op !~~*", args, ilike, true, &ctx.cancel)
     });
 }
 
@@ -269,6 +289,8 @@ mod tests {
 
     #[test]
     fn like_patterns() {
+        let cancel = CancelToken::default();
+        let like = |t: &str, p: &str, escape| like(t, p, escape, &cancel);
         let yes = |t: &str, p: &str| assert!(like(t, p, Some('\\')).unwrap(), "{t} LIKE {p}");
         let no = |t: &str, p: &str| assert!(!like(t, p, Some('\\')).unwrap(), "{t} NOT LIKE {p}");
         yes("", "");
@@ -285,6 +307,6 @@ mod tests {
         yes("mississippi", "%iss%pi");
         no("mississippi", "%iss_pi");
         assert!(like("abc", "abc\\", Some('\\')).is_err());
-        assert!(ilike("ABC", "a%C", Some('\\')).unwrap());
+        assert!(ilike("ABC", "a%C", Some('\\'), &cancel).unwrap());
     }
 }

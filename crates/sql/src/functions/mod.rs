@@ -115,6 +115,10 @@ impl ScalarFunction {
         if let Some(callee) = &self.callee {
             return callee.evaluate(ctx, arguments);
         }
+        // Executors look at the token only every so many rows.
+        if arguments.iter().any(crate::direct::scalar::is_large) {
+            ctx.cancel.check()?;
+        }
         let may_be_large = arguments.iter().any(|it| {
             matches!(
                 it,

@@ -197,8 +197,12 @@ pub fn pattern_comparison() -> ScalarFunction {
                         continue;
                     };
                     let found = match (is_like, ignore_case) {
-                        (true, false) => comparison::like(text, pattern, Some('\\'))?,
-                        (true, true) => comparison::ilike(text, pattern, Some('\\'))?,
+                        (true, false) => {
+                            comparison::like(text, pattern, Some('\\'), &context.cancel)?
+                        }
+                        (true, true) => {
+                            comparison::ilike(text, pattern, Some('\\'), &context.cancel)?
+                        }
                         (false, _) => pattern::is_match(context, text, pattern, ignore_case)?,
                     };
                     if (found != negated) != *all {

@@ -46,6 +46,13 @@ impl Binder<'_> {
         let [schema @ .., name] = full.as_slice() else {
             return Ok(None);
         };
+        // These are syntax. A routine with such a name is called in quotes or with its schema.
+        if let [ast::ObjectNamePart::Identifier(word)] = &written.0[..]
+            && word.quote_style.is_none()
+            && ["coalesce", "nullif", "greatest", "least", "row"].contains(&name.as_str())
+        {
+            return Ok(None);
+        }
         let within = schema.last().map(String::as_str);
         let built_in = crate::pg_catalog::routines::built_in()
             .chain([&*crate::functions::REWRITE_BY_QUERY])

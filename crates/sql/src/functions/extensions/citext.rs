@@ -114,11 +114,21 @@ pub(super) fn register(d: &mut Definitions<'_>) {
 fn operators(d: &mut Definitions<'_>) {
     d.strict(
         "op ~~(citext, text) bool",
-        typed!(|a: Citext, pattern: &str| ilike(&a.0, pattern, Some('\\'))?),
+        typed!(ctx, |a: Citext, pattern: &str| ilike(
+            &a.0,
+            pattern,
+            Some('\\'),
+            &ctx.cancel
+        )?),
     );
     d.strict(
         "op !~~(citext, text) bool",
-        typed!(|a: Citext, pattern: &str| !ilike(&a.0, pattern, Some('\\'))?),
+        typed!(ctx, |a: Citext, pattern: &str| !ilike(
+            &a.0,
+            pattern,
+            Some('\\'),
+            &ctx.cancel
+        )?),
     );
     d.strict(
         "op ~(citext, text) bool",
