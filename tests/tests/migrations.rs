@@ -127,6 +127,37 @@ fn a_row_that_was_waited_for_is_followed_into_a_new_partition() {
 }
 
 #[test]
+fn a_join_that_runs_again_finds_its_partner_in_a_new_partition() {
+    for statement in [
+        "UPDATE t SET a = 1 FROM p WHERE p.a >= t.a RETURNING p.a",
+        "MERGE INTO t USING p ON p.a >= t.a WHEN MATCHED THEN UPDATE SET a = 1
+         WHEN NOT MATCHED BY SOURCE THEN DELETE RETURNING p.a",
+        "SELECT p.a FROM t JOIN p ON p.a >= t.a FOR UPDATE OF t",
+    ] {
+        let mut stage = with_tables();
+        stage.ok(MIGRATION, &format!("DROP TABLE rest; {WRITE}"));
+        stage.ok(WRITER, "BEGIN; UPDATE t SET a = 1; UPDATE p SET a = 1");
+        assert!(stage.act(NEXT_WRITER, statement).is_none());
+        stage.ok(MIGRATION, ATTACH);
+        stage.ok(WRITER, "UPDATE p SET a = 2; COMMIT");
+        assert_eq!(stage.wait(NEXT_WRITER).unwrap(), ["2"], "{statement}");
+    }
+}
+
+#[test]
+fn a_foreign_key_follows_its_parent_out_of_the_default_partition() {
+    let mut stage = with_tables();
+    stage.ok(MIGRATION, "ALTER TABLE p ADD UNIQUE (a); CREATE TABLE child (a int REFERENCES p (a)); INSERT INTO p VALUES (2)");
+    let moving = format!("BEGIN; DELETE FROM rest; INSERT INTO p2 VALUES (2); {ATTACH}");
+    stage.ok(MIGRATION, &moving);
+    let insert = "BEGIN; INSERT INTO child VALUES (2)";
+    assert!(stage.act(WRITER, insert).is_none());
+    stage.ok(MIGRATION, "COMMIT");
+    stage.wait(WRITER).expect(insert);
+    assert_eq!(stage.ok(WRITER, "TABLE child"), ["2"]);
+}
+
+#[test]
 fn a_serializable_writer_has_read_that_there_was_no_other_partition() {
     let mut stage = with_tables();
     stage.ok(MIGRATION, "DROP TABLE rest");

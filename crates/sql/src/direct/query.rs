@@ -150,7 +150,7 @@ impl DirectQuery {
                 }
                 if let Some(pruning) = self.pruning() {
                     let table = pruning.family.table.oid;
-                    Box::pin(crate::dml::writer::require_same_partitions(ctx, table)).await?;
+                    Box::pin(crate::dml::writer::require_same_partitions(ctx, &[table])).await?;
                 }
             }
         }

@@ -7,7 +7,7 @@ use super::MAX_RESTARTS;
 use super::backlog::Backlog;
 use super::identity::RowIdentity;
 use super::insert::Rows;
-use super::writer::Writer;
+use super::writer::{Writer, require_same_partitions};
 use crate::context::StatementContext;
 use crate::query::Runtime;
 use crate::query::planner::AnalyzedQuery;
@@ -46,6 +46,8 @@ impl JoinSearch<'_> {
             if !writer.look_again().await? {
                 break;
             }
+            let read = Vec::from_iter(self.query.tables.iter().map(|(oid, _)| *oid));
+            Box::pin(require_same_partitions(&ctx, &read)).await?;
             ctx.view.at = writer.txn.read_timestamp()?;
             taken.repeat();
         }

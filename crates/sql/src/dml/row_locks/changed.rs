@@ -7,6 +7,7 @@
 
 use super::{Locked, Rows, Run, Source};
 use crate::context::StatementContext;
+use crate::dml::writer::require_same_partitions;
 use crate::query::Runtime;
 use std::collections::{BTreeMap, VecDeque};
 use txn::Transaction;
@@ -101,6 +102,8 @@ impl Run {
             ctx.view.overlay = txn.overlay();
         }
         ctx.view.at = ctx.view.shards.read_timestamp(ReadScope::All).await?;
+        let read = Vec::from_iter(self.query.query.tables.iter().map(|(oid, _)| *oid));
+        Box::pin(require_same_partitions(&ctx, &read)).await?;
         Ok(ctx)
     }
 

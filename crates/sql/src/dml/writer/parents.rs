@@ -1,6 +1,6 @@
 //! A foreign key as the row that refers sees it: its parent must be there, and stay.
 
-use super::{Pending, Writer, found, same_values};
+use super::{Pending, Writer, found, require_same_partitions, same_values};
 use crate::direct::cursor::Reader;
 use crate::dml::key_types::Link;
 use crate::dml::prepared::Prepared;
@@ -95,6 +95,7 @@ impl Writer<'_> {
         if present {
             return Ok(());
         }
+        Box::pin(require_same_partitions(self.ctx, &[outgoing.parent.oid])).await?;
         Err(missing(self.ctx))
     }
 

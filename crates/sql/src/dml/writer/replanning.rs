@@ -2,7 +2,7 @@
 //!
 //! A statement begins with the locks of the leaves in which it looks for rows. The leaf that a new row goes to is locked when the row
 //! comes. If a definition has changed that leaf, or a table related to it, since the statement was planned, the session undoes the statement and plans it again.
-//! So too if it looks for a row that has moved, and a partition was attached meanwhile.
+//! So too if it looks for rows at a newer snapshot, and a table that it reads or refers to has got a partition meanwhile.
 
 use super::Writer;
 use crate::catalog::Catalog;
@@ -21,15 +21,17 @@ pub fn is_partition_changed(error: &Error) -> bool {
     error.state == SqlState::SERIALIZATION_FAILURE && error.message == CHANGED
 }
 
-/// For a statement that has taken a newer snapshot, in which rows of the table may be where its plan does not look.
-pub async fn require_same_partitions(ctx: &StatementContext, table: ObjectId) -> Result<()> {
-    let root = (ctx.catalog.table(table)).filter(|it| it.partitioning.is_some());
-    let (Some(root), Ok((instance, _))) = (root, ctx.effects.session()) else {
+/// For a statement that has taken a newer snapshot, in which rows of these tables may be where its plan does not look.
+pub async fn require_same_partitions(ctx: &StatementContext, tables: &[ObjectId]) -> Result<()> {
+    let tables = tables.iter().filter_map(|oid| ctx.catalog.table(*oid));
+    let roots = Vec::from_iter(tables.filter(|it| it.partitioning.is_some()));
+    let (false, Ok((instance, _))) = (roots.is_empty(), ctx.effects.session()) else {
         return Ok(());
     };
-    instance.catch_up().await?;
-    let (tree, now) = (ctx.catalog.partition_tree(root), instance.catalog.current());
-    replan_if(tree.iter().any(|it| has_other_partitions(it, &now)))
+    instance.see_definitions().await?;
+    let now = instance.catalog.current();
+    let mut levels = roots.iter().flat_map(|it| ctx.catalog.partition_tree(it));
+    replan_if(levels.any(|it| has_other_partitions(&it, &now)))
 }
 
 impl Writer<'_> {
@@ -40,9 +42,7 @@ impl Writer<'_> {
         }
         let roots = (self.set.tables()).filter(|it| it.routing.is_some());
         let roots = Vec::from_iter(roots.map(|it| it.table.oid));
-        for root in roots {
-            Box::pin(require_same_partitions(self.ctx, root)).await?;
-        }
+        Box::pin(require_same_partitions(self.ctx, &roots)).await?;
         Ok(true)
     }
 
