@@ -161,6 +161,7 @@ const NOT_WRITTEN: &[(&str, &str)] = &[
     ("TYPE varchar(20) COLLATE", "the same"),
     ("SEQUENCE NAME", "stands as a comment"),
     ("CREATE UNLOGGED", "stands as another dialect's word"),
+    ("DROP INDEX CONCURRENTLY", "the same"),
 ];
 
 #[test]

@@ -417,16 +417,12 @@ fn over_regions(nodes: u32) -> Options {
 #[test]
 fn three_regions_read_nearby_through_all_faults() {
     let (mut standing, mut again) = (0, 0);
-    let worlds = [(1, 3), (4, 6), (2, 3), (3, 3), (5, 9)];
-    for (seed, nodes) in worlds.into_iter().take(share_of(5) as usize) {
+    for (seed, nodes) in [(1, 3), (2, 3), (3, 3), (4, 6), (5, 9)] {
         let report = run(seed, &over_regions(nodes)).unwrap_or_else(|it| panic!("{it}"));
         standing += report.effects["snapshots by standing lease"];
         again += report.effects["snapshots read again"];
     }
-    assert!(
-        standing > share_of(50) && again > share_of(200),
-        "{standing} {again}"
-    );
+    assert!(standing > 50 && again > 200, "{standing} {again}");
 }
 
 #[test]
