@@ -257,6 +257,17 @@ impl Scalar {
         })
     }
 
+    /// The memory of its large constants and parameters.
+    pub fn large_bytes(&self, params: &[Datum]) -> usize {
+        let mut bytes = 0;
+        self.any(&mut |node| {
+            let own = node.standing(&[], params).map(Datum::memory_size);
+            bytes += own.filter(|it| *it >= LARGE_VALUE_BYTES).unwrap_or(0);
+            false
+        });
+        bytes
+    }
+
     /// Whether it holds each row against a large text or document. DataFusion would copy that for every few rows.
     pub fn repeats_large_value(&self, params: &[Datum]) -> bool {
         let is_copied = |value: &Datum| match value {

@@ -307,9 +307,11 @@ impl RowPlans {
                     Err(what) => return Ok(Verdict::Refused(self.refusal.get_or_init(|| what))),
                 },
             };
-            // DataFusion computes apart from the session, which then hears a cancel request at once. But it follows no index.
+            // DataFusion computes apart from the session, which then hears a cancel request at once. But it follows no index,
+            // and plans long for the rows that it takes from a constant.
+            let has_rows = !self.tables().stored.is_empty() || self.tables().has_sets;
             if kept.plan.growing.iter().any(|it| it.grows(params))
-                || self.tables().stored.is_empty() && kept.has_large_value(params)
+                || !has_rows && kept.has_large_value(params)
             {
                 return Ok(Verdict::Refused("large values"));
             } else if !kept.is_cheaper(ctx) {

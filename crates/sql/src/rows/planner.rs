@@ -74,6 +74,8 @@ pub struct Made {
     pub origins: Vec<Origin>,
     pub nodes: usize,
     pub growing: Vec<Scalar>,
+    /// See [`Scalar::large_bytes`].
+    pub large_bytes: usize,
     /// See [`Scalar::repeats_large_value`].
     pub repeats_large_value: bool,
     pub calls_routines: bool,
@@ -138,6 +140,7 @@ impl Planner<'_> {
             growing,
             calls_routines,
             repeats_bodies,
+            large_bytes,
             repeats_large_value,
             steps,
             batch_rows,
@@ -149,6 +152,7 @@ impl Planner<'_> {
         let tested = |(table, work): (&Slot, &f64)| Some(batch_rows.get(table)? * work);
         let work = estimate.once + estimate.until(rows);
         let batch_work = steps as f64 * cost::BATCH_STEP
+            + large_bytes as f64 * cost::BATCH_BYTE
             + f64::from(u8::from(repeats_large_value)) * work * cost::BATCH_COPIES
             + f64::from(repeats_bodies) * cost::BATCH_CALLS
             + batch_rows.values().sum::<f64>() * cost::BATCH_ROW

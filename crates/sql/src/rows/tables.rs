@@ -18,6 +18,8 @@ pub struct Tables {
     pub stored: Vec<Arc<Table>>,
     pub catalogs: Vec<Arc<VirtualTable>>,
     pub has_recursion: bool,
+    /// It calls functions that return sets.
+    pub has_sets: bool,
     /// It calls functions with bodies, whose tables count too.
     pub has_bodies: bool,
     /// How often they are named.
@@ -42,6 +44,7 @@ impl Tables {
 
     fn add(&mut self, plan: &LogicalPlan) {
         let walked = plan.apply_throughout(|node| {
+            self.has_sets |= matches!(node, LogicalPlan::Unnest(_));
             self.has_recursion |= matches!(node, LogicalPlan::RecursiveQuery(_));
             if let Some((_, query, _)) = nested::lateral_join_of(node) {
                 self.add(query);

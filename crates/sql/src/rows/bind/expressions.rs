@@ -115,6 +115,7 @@ impl Planner<'_> {
         if is_unfit {
             return Err("a function that waits, has effects, or works on batches");
         }
+        self.made.large_bytes += scalar.large_bytes(self.params);
         self.made.repeats_large_value |= scalar.repeats_large_value(self.params);
         if scalar.may_take_long() {
             self.made.growing.push(scalar.clone());
