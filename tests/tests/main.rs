@@ -14,6 +14,7 @@ mod executors;
 mod flat;
 mod gateways;
 mod histories;
+mod kept_plans;
 mod large;
 mod loads;
 mod locality;

@@ -1,11 +1,11 @@
-//! Which definitions outdate a session's plans.
+//! Which definitions may outdate a session's plans.
 //!
 //! A statement names only roles, databases, what is in its own database, and the temporary relations of its own session. So the
 //! catalog falls into *parts*: one for the cluster, one for each database, and one for the relations of each temporary schema. Each
 //! change gives its part a number that no picture in this process has had, also in a transaction's copy that is rolled back.
 //! **Two pictures with the same [`Edition`] have the same descriptors in the session's three parts**, so a plan of one holds for the other.
 //!
-//! Within a part nothing is told apart: no plan knows all that it depends on, such as the names that it has not found.
+//! With another edition, what a plan has read decides ([`super::reads`]).
 
 use super::Catalog;
 use super::descriptor::{Descriptor, ObjectId};
@@ -54,8 +54,8 @@ impl Catalog {
     }
 
     fn note_change(&mut self, part: ObjectId) {
-        let number = NEXT_CHANGE.fetch_add(1, Ordering::Relaxed);
-        self.last_changes.insert_mut(part, number);
+        self.last_change = NEXT_CHANGE.fetch_add(1, Ordering::Relaxed);
+        self.last_changes.insert_mut(part, self.last_change);
     }
 
     fn part_of(&self, object: &Object<'_>) -> ObjectId {

@@ -5,6 +5,8 @@
 //! of the changed pages, while lookups and scans cost about what they do in a plain tree.
 
 use super::descriptor::ObjectId;
+use super::reads::{Read, note};
+use std::any::TypeId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -28,8 +30,9 @@ impl<V> Default for IdMap<V> {
     }
 }
 
-impl<V: Clone> IdMap<V> {
+impl<V: Clone + 'static> IdMap<V> {
     pub fn get(&self, oid: &ObjectId) -> Option<&V> {
+        note(|| Read::Object(*oid));
         self.pages.get(&(oid / PAGE_IDS))?.get(oid)
     }
 
@@ -38,19 +41,19 @@ impl<V: Clone> IdMap<V> {
     }
 
     pub fn len(&self) -> usize {
-        self.pages.values().map(|page| page.len()).sum()
+        self.all_pages().map(|page| page.len()).sum()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.pages.is_empty()
+        self.all_pages().next().is_none()
     }
 
     pub fn keys(&self) -> impl Iterator<Item = &ObjectId> {
-        self.pages.values().flat_map(|page| page.keys())
+        self.all_pages().flat_map(|page| page.keys())
     }
 
     pub fn values(&self) -> impl Iterator<Item = &V> {
-        self.pages.values().flat_map(|page| page.values())
+        self.all_pages().flat_map(|page| page.values())
     }
 
     pub fn insert(&mut self, oid: ObjectId, value: V) {
@@ -68,6 +71,11 @@ impl<V: Clone> IdMap<V> {
             pages.remove(&(oid / PAGE_IDS));
         }
         value
+    }
+
+    fn all_pages(&self) -> impl Iterator<Item = &Page<V>> {
+        note(|| Read::All(TypeId::of::<V>()));
+        self.pages.values()
     }
 }
 

@@ -6,6 +6,7 @@
 
 use super::Catalog;
 use super::descriptor::{ObjectId, Sequence, Table, View};
+use super::reads::{Read, note};
 use super::row_types::{DERIVED_ID_STEP, relation_of_rows};
 use crate::query::type_names::kept_id;
 use rpds::RedBlackTreeSetSync;
@@ -25,7 +26,7 @@ impl fmt::Debug for Lookups {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Key {
     /// A database and the hash of a schema's name; or a schema and that of a type, a routine or a constraint of a table.
     /// Who looks one up compares the names.
@@ -101,6 +102,7 @@ impl Catalog {
     }
 
     pub(super) fn look_up(&self, key: Key) -> impl Iterator<Item = ObjectId> {
+        note(|| Read::Listed(key));
         (self.lookups.0.range((key, 0)..=(key, ObjectId::MAX))).map(|it| it.1)
     }
 

@@ -23,6 +23,7 @@ mod newer;
 pub mod partitions;
 pub mod polymorphic;
 pub mod publications;
+pub mod reads;
 mod relation_names;
 pub mod replicated;
 pub mod routines;
@@ -41,6 +42,7 @@ use crate::access::roles;
 use descriptor::*;
 use id_map::IdMap;
 use lookups::{Key, Lookups};
+use reads::{Read, note};
 use relation_names::RelationNames;
 use rpds::RedBlackTreeMapSync;
 use std::collections::BTreeSet;
@@ -111,6 +113,8 @@ pub struct Catalog {
     column_types: BTreeSet<ObjectId>,
     newest: Timestamp,
     last_changes: editions::LastChanges,
+    /// The highest number that those have had. Pictures with the same one have the same descriptors.
+    last_change: u64,
 }
 
 impl Catalog {
@@ -385,6 +389,7 @@ impl Catalog {
 
     /// Tables with a foreign key to `table`.
     pub fn referencing_tables(&self, table: ObjectId) -> impl Iterator<Item = &Arc<Table>> {
+        note(|| Read::Referencing(table));
         self.referencing
             .get(&table)
             .into_iter()
@@ -394,12 +399,14 @@ impl Catalog {
 
     /// The table that owns an index.
     pub fn table_of_index(&self, index: ObjectId) -> Option<&Arc<Table>> {
+        note(|| Read::Object(index));
         self.index_tables
             .get(&index)
             .and_then(|table| self.tables.get(table))
     }
 
     pub fn table_of_constraint(&self, constraint: ObjectId) -> Option<&Arc<Table>> {
+        note(|| Read::Object(constraint));
         self.table(*self.constraint_tables.get(&constraint)?)
     }
 

@@ -6,6 +6,7 @@
 //! own claim. Once all descriptors of a commit are in, each name has one claim left.
 
 use super::descriptor::ObjectId;
+use super::reads::{Read, note};
 use rpds::RedBlackTreeMapSync;
 use smallvec::SmallVec;
 
@@ -36,6 +37,7 @@ impl RelationNames {
     }
 
     pub fn get(&self, schema: ObjectId, name: &str) -> Option<ObjectId> {
+        note(|| Read::Name(schema, name.to_string()));
         self.claims
             .get(&(schema, name.to_string()))?
             .last()
@@ -43,6 +45,7 @@ impl RelationNames {
     }
 
     pub fn of_schema(&self, schema: ObjectId) -> impl Iterator<Item = (&str, ObjectId)> {
+        note(|| Read::Names(schema));
         self.claims
             .range((schema, String::new())..)
             .take_while(move |((of, _), _)| *of == schema)

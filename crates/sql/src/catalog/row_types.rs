@@ -3,6 +3,7 @@
 //! It has no descriptor. Its fields are the relation's columns, and its object ids follow from the relation's.
 
 use super::descriptor::{Column, NamedType, ObjectId, Table, View};
+use super::reads::{Read, note};
 use super::{Catalog, Relation};
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -116,6 +117,7 @@ impl Relation {
 impl Catalog {
     /// `false`: no column of a table, and no other type, has this relation's row type.
     pub fn may_be_column_type(&self, relation: ObjectId) -> bool {
+        note(|| Read::Object(relation));
         self.column_types.contains(&relation)
     }
 

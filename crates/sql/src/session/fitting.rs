@@ -33,12 +33,23 @@ impl Session {
         }
         let active = self.active_mut()?;
         if active.txn.isolation() != Isolation::ReadCommitted {
-            (active.first_catalog).get_or_insert_with(|| Arc::clone(&prepared.catalog));
-            if active.working.is_some() {
+            if active.first_catalog.is_none() {
+                self.active_mut()?.first_catalog = Some(self.newest_catalog_of(prepared));
+            }
+            if self.working_catalog().is_some() {
                 Box::pin(self.require_own_indexes_fit(prepared, snapshot)).await?;
             }
         }
         prepared.check_populated().map(|()| true)
+    }
+
+    /// That of the plan may lack definitions that are older than the snapshot.
+    fn newest_catalog_of(&self, prepared: &Prepared) -> Arc<Catalog> {
+        let now = self.catalog();
+        match prepared.holds(self.basis_with(&now), &now) {
+            true => now,
+            false => Arc::clone(&prepared.catalog),
+        }
     }
 
     /// Looks at what others have defined since the snapshot: an index has no entries in it, a rewritten table no rows.

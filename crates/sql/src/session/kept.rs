@@ -127,10 +127,16 @@ impl Session {
 
     /// That of plans that are made now. Cheaper than [`Session::catalog`]: no counter that all sessions share is touched.
     pub(super) fn basis(&self) -> Basis {
-        match self.is_context_current() {
-            true => self.kept.basis,
-            false => self.basis_with(&self.catalog()),
+        self.with_basis(|basis, _| basis)
+    }
+
+    /// Shows it together with its catalog.
+    pub(super) fn with_basis<T>(&self, look: impl FnOnce(Basis, &Catalog) -> T) -> T {
+        if self.is_context_current() {
+            return look(self.kept.basis, &self.kept.context.catalog);
         }
+        let catalog = self.catalog();
+        look(self.basis_with(&catalog), &catalog)
     }
 
     pub(super) fn basis_with(&self, catalog: &Catalog) -> Basis {

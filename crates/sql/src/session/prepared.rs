@@ -4,6 +4,7 @@ use super::{Session, run};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::ObjectId;
 use crate::catalog::editions::Edition;
+use crate::catalog::reads::{CatalogReads, Recording};
 use crate::direct::{DirectQuery, compile_query};
 use crate::dml::with::WithPlan;
 use crate::dml::{self, DmlPlan};
@@ -36,7 +37,8 @@ pub struct Prepared {
     pub declared: Vec<Option<SqlType>>,
     /// A catalog of the edition that it was planned with.
     pub(super) catalog: Arc<Catalog>,
-    pub(super) basis: Basis,
+    basis: Basis,
+    reads: CatalogReads,
     /// The keys of its tables.
     spans: Box<[Span]>,
     /// Of a query that locks rows: the lock keys of its tables, but for [`Prepared::locked_partitions`].
@@ -56,7 +58,7 @@ pub struct Prepared {
     pub(super) shape: std::sync::OnceLock<Arc<crate::monitor::shape::Shape>>,
 }
 
-/// What a text's plan follows from. With another one the statement is planned again.
+/// What a text's plan follows from.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Basis {
     /// See [`PlanKey::space`].
@@ -83,9 +85,16 @@ impl Prepared {
         self.parameter_types.iter().cloned().map(Some).collect()
     }
 
-    /// The catalog that it was planned with.
+    /// The catalog that it was planned with. What the planner has not read may be outdated there.
     pub fn catalog(&self) -> &Catalog {
         &self.catalog
+    }
+
+    /// Whether planning it with this catalog, which is of this basis, would give the same.
+    #[inline]
+    pub(super) fn holds(&self, basis: Basis, catalog: &Catalog) -> bool {
+        self.basis == basis
+            || self.basis.space == basis.space && self.reads.are_same(&self.catalog, catalog)
     }
 
     /// Tables and views that the plan depends on, with their versions.
@@ -214,6 +223,7 @@ impl Session {
         self.refresh_settings();
         let context = self.context_without_rows();
         let (catalog, basis) = (Arc::clone(&self.kept.plan_catalog), self.kept.basis);
+        let recording = Recording::begin(self.database_oid, declared.iter().flatten());
         self.check_temporary()?;
         let (variables, calls) = (self.routines.variables.clone(), Default::default());
         let planner = Planner {
@@ -289,6 +299,7 @@ impl Session {
             declared,
             catalog,
             basis,
+            reads: CatalogReads::default(),
             spans: Box::default(),
             query_locks: Box::default(),
             is_by_row: false,
@@ -328,6 +339,7 @@ impl Session {
             keys.retain(|key| !later.contains(key));
             prepared.query_locks = keys.into();
         }
+        prepared.reads = recording.finish();
         Ok(prepared)
     }
 
@@ -432,7 +444,7 @@ impl Session {
     pub(super) fn is_current(&self, prepared: &Prepared) -> bool {
         match prepared.plan {
             Plan::Other => true,
-            _ => self.basis() == prepared.basis,
+            _ => self.with_basis(|basis, catalog| prepared.holds(basis, catalog)),
         }
     }
 

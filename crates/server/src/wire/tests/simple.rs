@@ -477,7 +477,7 @@ async fn a_statement_is_planned_once_for_each_catalog() {
     run("SELECT id FROM planned WHERE id = 1").await;
     let before = run("SELECT id FROM planned WHERE id = 2").await;
     assert_eq!(run("SELECT id FROM planned WHERE id = 3").await, before);
-    let created = run("CREATE TABLE another (id int)").await;
+    let created = run("ALTER TABLE planned ADD another int").await;
     let again = run("SELECT id FROM planned WHERE id = 4").await;
     assert_eq!(
         again,

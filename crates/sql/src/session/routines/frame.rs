@@ -4,6 +4,7 @@ use super::code::Instruction;
 use super::machine::Machine;
 use super::statements::Plans;
 use crate::access::{Actor, Privileges};
+use crate::catalog::editions::Edition;
 use crate::catalog::routines::Language;
 use crate::query::domains::DomainRules;
 use crate::routines::{Callee, Firing, Variables};
@@ -44,6 +45,7 @@ pub(super) struct Compiled {
     /// For each fragment, its plans.
     pub plans: Vec<Plans>,
     signature: String,
+    edition: Edition,
 }
 
 /// A step's line and name.
@@ -177,23 +179,22 @@ impl Session {
     fn compiled(&mut self, callee: &Arc<Callee>, trigger: u32) -> Result<Arc<Compiled>> {
         let edition = self.basis().edition;
         if self.routines.edition != edition {
-            self.routines.compiled.clear();
             let catalog = self.catalog();
+            (self.routines.compiled).retain(|(routine, trigger), _| {
+                *trigger == 0 && catalog.routine(*routine).is_some()
+            });
             self.routines.bodies.keep_those_of(&catalog);
             self.routines.edition = edition;
         }
         let (routine, key) = (&callee.routine, (callee.routine.oid, trigger));
-        let fits = |it: &&Arc<Compiled>| {
+        let fits = |it: &Compiled| {
             Arc::ptr_eq(&it.callee.routine, routine)
                 && it.callee.types == callee.types
                 && it.callee.returns == callee.returns
         };
-        if let Some(known) = self
-            .routines
-            .compiled
-            .get(&key)
-            .and_then(|all| all.iter().find(fits))
-        {
+        let variants = self.routines.compiled.get(&key);
+        let known = variants.and_then(|all| all.iter().find(|it| fits(it)));
+        if let Some(known) = known.filter(|it| it.edition == edition) {
             return Ok(Arc::clone(known));
         }
         let (catalog, path) = (self.catalog(), &self.expr_settings.search_path);
@@ -213,12 +214,18 @@ impl Session {
                 domains.extend(rules.map(|rules| (id, rules)));
             }
         }
+        let passed_on = |plans: &Plans| plans.passed_on(|it| self.is_current(it));
+        let plans = match known.filter(|it| it.types == types) {
+            Some(earlier) => earlier.plans.iter().map(passed_on).collect(),
+            None => program.fragments.iter().map(|_| Plans::default()).collect(),
+        };
         let is_anonymous = routine.oid == 0;
         let compiled = Arc::new(Compiled {
             callee: Arc::clone(callee),
             types,
             domains,
-            plans: program.fragments.iter().map(|_| Plans::default()).collect(),
+            plans,
+            edition,
             instructions,
             program,
             signature: if is_anonymous {
@@ -229,6 +236,7 @@ impl Session {
         });
         if !is_anonymous {
             let variants = self.routines.compiled.entry(key).or_default();
+            variants.retain(|it| Arc::ptr_eq(&it.callee.routine, routine) && !fits(it));
             variants.truncate(MAX_VARIANTS - 1);
             variants.insert(0, Arc::clone(&compiled));
         }

@@ -257,7 +257,7 @@ impl<'c> Machine<'c> {
     pub fn computed(&self, id: FragmentId) -> Option<&'c Planned> {
         let planned = self.code.plans[id].first()?;
         let fits = planned.is_in_place
-            && planned.prepared.basis == self.basis
+            && planned.prepared.holds(self.basis, &self.ctx.catalog)
             && planned.fits_records(&self.values);
         fits.then_some(planned)
     }

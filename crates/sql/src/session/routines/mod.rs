@@ -52,7 +52,7 @@ pub(super) struct Routines {
     /// A procedure has committed since the client's statement began, which therefore is never tried again.
     pub has_committed: bool,
     pub events: events::Events,
-    /// By routine and trigger. All are dropped with their edition of the catalog.
+    /// By routine and trigger. Those of triggers are dropped with their edition of the catalog; others pass their plans on.
     compiled: FxHashMap<(ObjectId, ObjectId), Vec<Arc<Compiled>>>,
     edition: Edition,
     bodies: bodies::Bodies,

@@ -52,6 +52,18 @@ impl Plans {
     pub fn first(&self) -> Option<&Planned> {
         self.first.get().map(|it| &**it)
     }
+
+    /// Begins anew with one that is still current, if there is one.
+    pub fn passed_on(&self, is_current: impl Fn(&Prepared) -> bool) -> Plans {
+        let both = [self.first.get().cloned(), self.last.lock().clone()];
+        // Other statements count as current with any catalog, although the columns of their rows may change.
+        let holds = |it: &Prepared| !matches!(it.plan, Plan::Other) && is_current(it);
+        let kept = both.into_iter().flatten().find(|it| holds(&it.prepared));
+        Plans {
+            first: kept.map(OnceLock::from).unwrap_or_default(),
+            last: Mutex::default(),
+        }
+    }
 }
 
 /// What a statement gave.
