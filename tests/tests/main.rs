@@ -9,6 +9,7 @@ mod actions;
 mod builds;
 mod business;
 mod clusters;
+mod cron;
 mod exchanges;
 mod executors;
 mod flat;

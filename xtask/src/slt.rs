@@ -53,9 +53,10 @@ mod over_the_wire {
     use super::Args;
     use crate::peer::{Peer, Session, Target, connect, sqlstate, try_connect, workspace_folder};
 
-    /// Files about what PostgreSQL does not have: table options for shards, and PhantomDB's plans.
-    const OWN_FILES: [&str; 5] = [
+    /// Files about what PostgreSQL does not have: pg_cron, table options for shards, and PhantomDB's plans.
+    const OWN_FILES: [&str; 6] = [
         "as_of",
+        "cron",
         "large_tables",
         "plans",
         "sharding",

@@ -25,6 +25,7 @@ pub mod env;
 pub mod event_feed;
 pub mod hba;
 pub mod http;
+mod link_client;
 pub mod listener;
 pub mod logging;
 mod lone_session;

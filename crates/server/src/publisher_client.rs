@@ -1,13 +1,15 @@
 //! The connections of subscriptions to their publishers, by the program's own [`crate::client`].
 
 use crate::client::{Answer, Canceller, Connection, Failure, Row, Settings};
+use crate::link_client::{self, LinkClient};
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use sql::dblink::{Destination, Link};
 use sql::subscriptions::{Connector, PublisherConnection};
 use types::{Error, Result, SqlState};
 
 /// See the module.
-pub struct PublisherClient;
+pub struct PublisherClient(pub LinkClient);
 
 impl Connector for PublisherClient {
     fn describe(&self, connection: &str) -> Result<String> {
@@ -16,6 +18,10 @@ impl Connector for PublisherClient {
         let hosts = Vec::from_iter(hosts.map(|it| format!("{}:{}", it.name, it.port)));
         let Settings { user, database, .. } = settings;
         Ok(format!("{user}@{}/{database}", hosts.join(",")))
+    }
+
+    fn link<'a>(&'a self, to: Destination<'a>) -> BoxFuture<'a, Result<Box<dyn Link>>> {
+        Box::pin(self.0.open(to))
     }
 
     fn connect<'a>(
@@ -99,11 +105,5 @@ fn settings(connection: &str) -> Result<Settings> {
 }
 
 fn error(failure: Failure) -> Error {
-    let lost = |text: &str| Error::new(SqlState::CONNECTION_FAILURE, text);
-    let error = match failure {
-        Failure::Server(report) => report.to_error(),
-        Failure::NoPassword => lost("the connection string has no password"),
-        Failure::Unreachable(text) | Failure::Other(text) => lost(&text),
-    };
-    error.context("at the publisher".into())
+    link_client::error(failure).context("at the publisher".into())
 }

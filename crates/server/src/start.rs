@@ -419,8 +419,9 @@ async fn open(
         weak_engine.clone(),
         config.memory_limit_bytes,
     ));
+    let sql_addr = listening.sql;
     let doors = Doors {
-        port: listening.sql.port(),
+        port: sql_addr.port(),
         has_tls: config.tls.is_some(),
         hba_file: (config.hba_file.as_ref()).map(|it| it.display().to_string()),
         ident_file: (config.ident_file.as_ref()).map(|it| it.display().to_string()),
@@ -456,7 +457,8 @@ async fn open(
                 let _ = instance.cluster_actions.set(Actions::new(&node.store));
                 instance.send_http_with(Arc::new(crate::step_client::StepClient::default()));
                 instance.run_streams_with(Arc::new(crate::stream_client::StreamClient));
-                instance.subscribe_with(Arc::new(crate::publisher_client::PublisherClient));
+                let links = crate::link_client::LinkClient::new(sql_addr);
+                instance.subscribe_with(Arc::new(crate::publisher_client::PublisherClient(links)));
                 instance.keep_backups_with(Arc::new(crate::backup_locations::ObjectStores));
                 node.attach(&instance);
                 return Ok((node, instance, weak_engine));

@@ -8,12 +8,15 @@ use bytes::{Bytes, BytesMut};
 use fallible_iterator::FallibleIterator;
 use postgres_protocol::message::backend::Message;
 use postgres_protocol::message::frontend;
+use std::collections::BTreeMap;
 use std::io;
 use std::pin::pin;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// Room that is made for one read.
 const READ_BYTES: usize = 16 << 10;
+/// Those that are kept of what the server reports.
+const PARAMETERS: [&str; 3] = ["server_version", "DateStyle", "IntervalStyle"];
 
 /// Values in their text form.
 pub type Row = Vec<Option<String>>;
@@ -26,7 +29,8 @@ pub struct Connection {
     /// An error is told when the server is ready again, or gone.
     error: Option<Report>,
     is_closed: bool,
-    server_version: String,
+    has_used_password: bool,
+    parameters: BTreeMap<String, String>,
 }
 
 /// One thing that the server says.
@@ -79,6 +83,7 @@ impl Connection {
         wire: Wire,
         settings: &Settings,
         host: &Host,
+        has_used_password: bool,
     ) -> Result<Connection, Failure> {
         let mut connection = Connection {
             wire,
@@ -91,7 +96,8 @@ impl Connection {
             status: Status::Idle,
             error: None,
             is_closed: false,
-            server_version: String::new(),
+            has_used_password,
+            parameters: BTreeMap::new(),
         };
         connection.rows(&mut print_aside).await?;
         Ok(connection)
@@ -113,7 +119,17 @@ impl Connection {
     }
 
     pub fn server_version(&self) -> &str {
-        &self.server_version
+        self.parameter("server_version").unwrap_or("")
+    }
+
+    /// `server_version`, `DateStyle` or `IntervalStyle`.
+    pub fn parameter(&self, name: &str) -> Option<&str> {
+        self.parameters.get(name).map(String::as_str)
+    }
+
+    /// Whether the server has asked for it at the login.
+    pub fn has_used_password(&self) -> bool {
+        self.has_used_password
     }
 
     pub fn status(&self) -> Status {
@@ -254,8 +270,9 @@ impl Connection {
                 self.error = Some(Report::read(body.fields())?);
                 return Ok(None);
             }
-            Message::ParameterStatus(body) if body.name()? == "server_version" => {
-                body.value()?.clone_into(&mut self.server_version);
+            Message::ParameterStatus(body) if PARAMETERS.contains(&body.name()?) => {
+                self.parameters
+                    .insert(body.name()?.into(), body.value()?.into());
                 return Ok(None);
             }
             Message::BackendKeyData(body) => {
@@ -315,13 +332,15 @@ impl Canceller {
 pub(super) struct Wire {
     pub(super) stream: Stream<Socket>,
     input: BytesMut,
+    max_message_bytes: usize,
 }
 
 impl Wire {
-    pub(super) fn new(stream: Stream<Socket>) -> Wire {
+    pub(super) fn new(settings: &Settings, stream: Stream<Socket>) -> Wire {
         Wire {
             stream,
             input: BytesMut::new(),
+            max_message_bytes: settings.max_message_bytes,
         }
     }
 
@@ -338,6 +357,9 @@ impl Wire {
             writer.flush().await
         });
         loop {
+            if self.input.len() > self.max_message_bytes {
+                return Err(too_long());
+            }
             self.input.reserve(READ_BYTES);
             tokio::select! {
                 biased;
@@ -355,6 +377,11 @@ impl Wire {
             if let Some(tag @ b'W') = self.input.first_mut() {
                 *tag = b'H';
             }
+            if let [_, a, b, c, d, ..] = self.input[..]
+                && u32::from_be_bytes([a, b, c, d]) as usize > self.max_message_bytes
+            {
+                return Err(too_long());
+            }
             if let Some(message) = Message::parse(&mut self.input)? {
                 return Ok(message);
             }
@@ -364,6 +391,10 @@ impl Wire {
             }
         }
     }
+}
+
+fn too_long() -> io::Error {
+    io::Error::other("a message of the server is too long")
 }
 
 fn hung_up() -> io::Error {

@@ -74,7 +74,7 @@ pub(super) async fn dial(settings: &Settings, host: &Host) -> Result<Wire, Failu
     // As with libpq, `sslmode` says nothing of Unix sockets.
     if let Some(path) = host.socket() {
         let stream = UnixStream::connect(path).await.map_err(unreachable)?;
-        return Ok(Wire::new(Stream::Plain(Socket::Unix(stream))));
+        return Ok(Wire::new(settings, Stream::Plain(Socket::Unix(stream))));
     }
     let address = (host.address.as_deref().unwrap_or(&host.name), host.port);
     let tcp = TcpStream::connect(address).await.map_err(unreachable)?;
@@ -82,7 +82,7 @@ pub(super) async fn dial(settings: &Settings, host: &Host) -> Result<Wire, Failu
     SockRef::from(&tcp).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_IDLE))?;
     let mut socket = Socket::Tcp(tcp);
     if settings.ssl_mode == SslMode::Disable {
-        return Ok(Wire::new(Stream::Plain(socket)));
+        return Ok(Wire::new(settings, Stream::Plain(socket)));
     }
     if !settings.is_direct {
         socket
@@ -93,7 +93,7 @@ pub(super) async fn dial(settings: &Settings, host: &Host) -> Result<Wire, Failu
         match socket.read_u8().await.map_err(unreachable)? {
             b'S' => {}
             b'N' if settings.ssl_mode == SslMode::Prefer => {
-                return Ok(Wire::new(Stream::Plain(socket)));
+                return Ok(Wire::new(settings, Stream::Plain(socket)));
             }
             b'N' => return Err(refusal("the server has no TLS, and sslmode demands it")),
             _ => return Err(refusal("that is no port for SQL")),
@@ -104,7 +104,7 @@ pub(super) async fn dial(settings: &Settings, host: &Host) -> Result<Wire, Failu
     if settings.is_direct && encrypted.get_ref().1.alpn_protocol() != Some(PROTOCOL) {
         return Err(refusal("the server does not name PostgreSQL's protocol"));
     }
-    Ok(Wire::new(Stream::Tls(Box::new(encrypted.into()))))
+    Ok(Wire::new(settings, Stream::Tls(Box::new(encrypted.into()))))
 }
 
 async fn open_at(settings: &Settings, host: &Host) -> Result<Connection, Failure> {
@@ -120,7 +120,9 @@ async fn open_at(settings: &Settings, host: &Host) -> Result<Connection, Failure
     let parameters = Vec::from_iter(parameters.iter().filter_map(|it| Some((it.0, it.1?))));
     wire.send(|out| frontend::startup_message(parameters, out))
         .await?;
-    let is_bound = match receive(&mut wire).await? {
+    let request = receive(&mut wire).await?;
+    let has_used_password = !matches!(request, Message::AuthenticationOk);
+    let is_bound = match request {
         Message::AuthenticationOk => false,
         Message::AuthenticationSasl(offer) => {
             let may_bind = offer.mechanisms().any(|it| Ok(it == SCRAM_SHA_256_PLUS))?;
@@ -147,7 +149,7 @@ async fn open_at(settings: &Settings, host: &Host) -> Result<Connection, Failure
     if settings.channel_binding == Binding::Require && !is_bound {
         return Err(refusal(UNBOUND));
     }
-    Connection::greeted(wire, settings, host).await
+    Connection::greeted(wire, settings, host, has_used_password).await
 }
 
 const UNBOUND: &str = "channel binding is required, and the server does without";

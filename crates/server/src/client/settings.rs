@@ -4,8 +4,10 @@
 
 use crate::listener::socket_path;
 use percent_encoding::percent_decode_str;
+use sql::dblink::Destination;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -13,6 +15,9 @@ const DEFAULT_HOST: &str = "127.0.0.1";
 const DEFAULT_PORT: u16 = 5450;
 /// The role and the database that a fresh node has.
 const DEFAULT_NAME: &str = "phantom";
+const POSTGRES_PORT: u16 = 5432;
+/// Of one message from a server that any role may have chosen. It is read before it can count as memory of a query.
+const MAX_LINK_MESSAGE_BYTES: usize = 64 << 20;
 
 /// libpq's keywords that are followed, each with its variable.
 const KEYWORDS: [(&str, &str); 16] = [
@@ -65,6 +70,7 @@ pub struct Settings {
     pub(super) channel_binding: Binding,
     /// The connection is for logical replication.
     pub(super) replicates: bool,
+    pub(super) max_message_bytes: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -119,8 +125,45 @@ impl Settings {
     pub fn of_subscription(text: &str) -> Result<Settings, String> {
         Ok(Settings {
             replicates: true,
-            ..Settings::within(text, &|name| (name == "PGPORT").then(|| "5432".into()))?
+            ..Settings::within(text, &|name| {
+                (name == "PGPORT").then(|| POSTGRES_PORT.to_string())
+            })?
         })
+    }
+
+    /// For dblink. Without a port, this machine stands for the node at `own`, and any other one for a PostgreSQL.
+    pub fn of_link(to: &Destination<'_>, own: SocketAddr) -> Result<Settings, String> {
+        let text = to.connection.trim();
+        if !(text.is_empty() || text.contains('=') || text.contains("://")) {
+            return Err("neither the name of an open connection nor a connection string".into());
+        }
+        let mut settings = Settings::within(text, &|name| match name {
+            "PGUSER" => Some(to.user.into()),
+            "PGDATABASE" => Some(to.database.into()),
+            "PGPORT" => Some("0".into()),
+            _ => None,
+        })?;
+        for host in &mut settings.hosts {
+            let is_loopback = [DEFAULT_HOST, "localhost", "::1"]
+                .contains(&host.address.as_deref().unwrap_or(&host.name));
+            if host.port == 0 {
+                host.port = if is_loopback || host.socket().is_some() {
+                    own.port()
+                } else {
+                    POSTGRES_PORT
+                };
+            }
+            if is_loopback && host.port == own.port() && !own.ip().is_unspecified() {
+                host.address = Some(own.ip().to_string());
+            }
+        }
+        settings.max_message_bytes = MAX_LINK_MESSAGE_BYTES;
+        Ok(settings)
+    }
+
+    /// Whether a login would read a password file, a certificate or a key.
+    pub fn names_files(&self) -> bool {
+        self.passfile.is_some() || self.identity.is_some() || matches!(self.roots, Roots::File(_))
     }
 
     /// For another database or role at the same hosts, by `keyword=value` pairs. The password stays with its role.
@@ -234,6 +277,7 @@ impl Settings {
             roots,
             identity,
             replicates: false,
+            max_message_bytes: usize::MAX,
             channel_binding: match take("channel_binding").as_deref() {
                 Some("disable") => Binding::Disable,
                 None | Some("prefer") => Binding::Prefer,

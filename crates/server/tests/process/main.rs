@@ -15,6 +15,7 @@ mod cluster;
 mod clusters;
 mod console;
 mod corruption;
+mod dblink;
 mod deadlocks;
 mod doors;
 mod dumps;

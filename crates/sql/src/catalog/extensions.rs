@@ -5,6 +5,7 @@
 
 use super::Catalog;
 use super::descriptor::{NamedType, ObjectId, PG_CATALOG_OID};
+use crate::access::Privileges;
 use crate::ddl::quote_ident;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -19,6 +20,16 @@ pub struct Extension {
     pub name: String,
     pub owner: ObjectId,
     pub comment: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub members: Vec<Member>,
+}
+
+/// An object with a descriptor of its own that belongs to an extension.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Member {
+    pub object: ObjectId,
+    /// What all roles could do with it at first. A dump has the difference.
+    pub public: Privileges,
 }
 
 /// What a database has.

@@ -59,6 +59,11 @@ impl Descriptor {
             {
                 Some("a row filter, column list or comment of a publication")
             }
+            Descriptor::Database(database)
+                if (database.extensions.installed.iter()).any(|it| !it.members.is_empty()) =>
+            {
+                Some("the extension pg_cron or dblink")
+            }
             Descriptor::Database(database) if database.refuses_connections => {
                 Some("ALLOW_CONNECTIONS false")
             }

@@ -1,7 +1,7 @@
 //! Descriptors of routines and triggers, and how names find routines.
 
 use super::Catalog;
-use super::descriptor::ObjectId;
+use super::descriptor::{FIRST_USER_OBJECT_ID, ObjectId};
 use super::lookups::Key;
 use super::polymorphic::Polymorphic;
 use crate::access::Grants;
@@ -63,7 +63,7 @@ pub enum Language {
     Sql,
     /// With RETURN or BEGIN ATOMIC in the place of a string.
     StandardSql,
-    /// Built in: a function of large objects, of sagas or of replication.
+    /// Built in: a function of large objects, of sagas or of replication, or a member of the extension that its body names.
     Internal,
 }
 
@@ -122,6 +122,11 @@ pub enum Enabled {
 }
 
 impl Routine {
+    /// Whether it is built in, and yet an object of a database.
+    pub fn is_member(&self) -> bool {
+        self.language == Language::Internal && self.oid >= FIRST_USER_OBJECT_ID
+    }
+
     pub fn inputs(&self) -> impl Iterator<Item = &Parameter> {
         self.parameters.iter().filter(|it| it.mode.is_input())
     }

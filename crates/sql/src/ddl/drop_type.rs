@@ -258,6 +258,7 @@ impl OfTypes {
         if self.types.contains(&extension.oid) {
             return Ok(());
         }
+        plan.add_members(d, &extension.members)?;
         for other in d.catalog.extensions(d.database) {
             if Available::named(&other.name)?.required() == Some(&extension.name) {
                 let what = format!("extension {}", extension.name);

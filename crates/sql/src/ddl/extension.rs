@@ -1,7 +1,9 @@
 //! CREATE, ALTER, DROP and COMMENT ON EXTENSION: changes of a list in the database's descriptor.
 
+pub(crate) mod members;
+
 use super::DdlContext;
-use super::drop::Plan;
+use super::drop::{Plan, remove_schema};
 use super::drop_type::OfTypes;
 use super::names::ident;
 use crate::access::Privileges;
@@ -68,13 +70,22 @@ async fn install(
     available: &Available,
     schema: Option<&Ident>,
 ) -> Result<()> {
+    let schema = match available.is_relocatable() {
+        true => schema_for(d, available.name, schema).await?,
+        false => PG_CATALOG_OID,
+    };
+    let members = match available.script() {
+        Some(script) => members::create(d, available.name, script, schema).await?,
+        None => Vec::new(),
+    };
     let extension = Extension {
         oid: d.ids.object_id().await?,
         database: d.database,
-        schema: schema_for(d, available.name, schema).await?,
+        schema,
         name: available.name.into(),
         owner: d.owner(),
         comment: Some(available.comment.into()),
+        members,
     };
     change(d, |all| all.installed.push(extension)).await
 }
@@ -86,7 +97,9 @@ pub(super) async fn alter(
     schema: Option<&Ident>,
 ) -> Result<&'static str> {
     let name = ident(name);
-    match (lock(d, &name).await?, schema) {
+    let at = lock(d, &name).await?;
+    let is_relocatable = Available::named(&name)?.is_relocatable();
+    match (at.filter(|_| is_relocatable), schema) {
         (_, None) => d.notice(format!(
             "version \"{}\" of extension \"{name}\" is already installed",
             Available::named(&name)?.version
@@ -99,6 +112,8 @@ pub(super) async fn alter(
         }
         (Some(at), _) => {
             let schema = schema_for(d, &name, schema).await?;
+            let members = d.catalog.extensions(d.database)[at].members.clone();
+            members::relocate(d, &members, schema).await?;
             change(d, |all| all.installed[at].schema = schema).await?;
         }
     }
@@ -164,10 +179,16 @@ pub(super) async fn drop(d: &mut DdlContext<'_>, drop: &DropExtension) -> Result
                 change(d, |all| all.plpgsql_dropped = true).await?;
             }
         }
+        let members = at.map(|at| d.catalog.extensions(d.database)[at].members.clone());
         let cascade = drop.cascade_or_restrict == Some(ReferentialAction::Cascade);
         plan.execute(d, &format!("extension {name}"), cascade)
             .await?;
         dependents.drop(d).await?;
+        for member in members.unwrap_or_default() {
+            if let Some(schema) = d.catalog.schema(member.object).cloned() {
+                Box::pin(remove_schema(d, &schema, cascade)).await?;
+            }
+        }
     }
     Ok("DROP EXTENSION")
 }

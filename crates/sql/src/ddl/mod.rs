@@ -53,7 +53,7 @@ mod drop_column;
 mod drop_type;
 pub(crate) mod events;
 mod exclusion;
-mod extension;
+pub(crate) mod extension;
 pub mod extra;
 mod index;
 mod index_method;

@@ -49,6 +49,10 @@ fn check(name: &str, value: &str) -> Result<()> {
         let message = format!("parameter \"{name}\" cannot be set by ALTER SYSTEM");
         return Err(Error::new(SqlState::CANT_CHANGE_RUNTIME_PARAM, message));
     }
+    if name == "cron.timezone" {
+        // Schedules take fewer spellings of a zone than sessions do.
+        saga::Schedule::new("@daily", value, saga::Missed::Skip, 0)?;
+    }
     let assigned = Settings::default().assign(name, value, false);
     assigned.map_err(|error| match error.state {
         SqlState::CANT_CHANGE_RUNTIME_PARAM | SqlState::FEATURE_NOT_SUPPORTED if error.fields.hint.is_none() => {

@@ -22,6 +22,13 @@ const PROGRESS_PARAMETERS: usize = 20;
 
 pub(super) fn register(registry: &mut Registry) {
     let d = &mut Definitions::new(registry, Volatility::Stable);
+    d.strict("inet_server_port() int4", |ctx, _| {
+        let port = ctx
+            .effects
+            .setting("port")
+            .and_then(|it| it.parse::<i32>().ok());
+        Ok(port.filter(|it| *it != 0).map_or(Datum::Null, Datum::Int4))
+    });
     // A node reads its configuration when it starts.
     for signature in [
         "pg_postmaster_start_time() timestamptz",
@@ -112,7 +119,6 @@ pub(super) fn register_ages(registry: &mut Registry) {
 fn absent(d: &mut Definitions<'_>) {
     for signature in [
         "inet_server_addr() inet",
-        "inet_server_port() int4",
         "pg_current_logfile() text",
         "pg_current_logfile(text) text",
         "pg_stat_get_last_autoanalyze_time(oid) timestamptz",

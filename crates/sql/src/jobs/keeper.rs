@@ -79,7 +79,7 @@ impl Instance {
         for job in ended.take(too_many) {
             self.forget_job(job.id).await?;
         }
-        for job in jobs.into_iter().filter(|job| job.end.is_none()) {
+        for job in jobs.iter().filter(|job| job.end.is_none()) {
             if self.jobs.owned.lock().get(&job.id) == Some(&job.token) {
                 continue;
             }
@@ -93,13 +93,14 @@ impl Instance {
             }
             let silent = Duration::from_nanos(now_nanos - before.since_nanos);
             if (job.token == 0 || silent >= LOST_AFTER)
-                && let Some(job) = self.take_job(&job).await?
+                && let Some(job) = self.take_job(job).await?
             {
                 tracing::info!("job {} goes on here: {}", job.id, job.command);
                 self.run_job(job);
             }
         }
-        crate::backup::schedules::start_due(self).await
+        crate::backup::schedules::start_due(self).await?;
+        crate::cron::launcher::want_all(self, &jobs).await
     }
 
     /// Makes this instance the owner of a job that still looks as it was seen.

@@ -148,7 +148,7 @@ pub fn write(txn: &mut Transaction, job: &Job) -> Result<()> {
 }
 
 /// Locks a job's row and reads it. `None`: it was forgotten.
-async fn lock(txn: &mut Transaction, id: ObjectId) -> Result<Option<Job>> {
+pub(crate) async fn lock(txn: &mut Transaction, id: ObjectId) -> Result<Option<Job>> {
     let policy = WaitPolicy::Wait {
         deadline_nanos: None,
     };

@@ -18,6 +18,8 @@ pub enum Work {
     Backup,
     /// That of this name in the job's database, until it is altered ([`crate::subscriptions`]).
     Subscription(String),
+    /// The launcher of pg_cron in the job's database, which has seen to all moments up to this one; Unix microseconds.
+    Cron(i64),
     /// What a job is left with that cannot even be undone.
     Nothing,
 }
@@ -252,6 +254,7 @@ impl Work {
             | Work::Sagas(_)
             | Work::Backup
             | Work::Subscription(_)
+            | Work::Cron(_)
             | Work::Nothing => {}
         }
     }
@@ -266,6 +269,7 @@ impl Work {
             | Work::Sagas(_)
             | Work::Backup
             | Work::Subscription(_)
+            | Work::Cron(_)
             | Work::Nothing => None,
         }
     }

@@ -1,14 +1,16 @@
 //! Extensions: pg_extension, and those that can be installed.
 
 use super::definitions::RowBuilder;
-use super::relations::{PG_NAMESPACE, PG_TYPE, database};
-use super::value::{bool, character, oid, optional_text, text};
+use super::relations::{PG_CLASS, PG_NAMESPACE, PG_TYPE, database};
+use super::routines::PG_PROC;
+use super::value::{array, bool, character, int4, oid, optional_text, text};
+use crate::access::{Acl, ObjectKind, PUBLIC};
 use crate::catalog::descriptor::PG_CATALOG_OID;
 use crate::catalog::extensions::{Extension, extension_classes};
 use crate::catalog::store::BOOTSTRAP_ROLE_OID;
 use crate::context::StatementContext;
 use crate::functions::extensions::{AVAILABLE, Available, PLPGSQL};
-use types::{Result, Row};
+use types::{Datum, Result, Row, SqlType};
 
 /// The catalog's own object id.
 pub const PG_EXTENSION: u32 = 3079;
@@ -25,6 +27,7 @@ pub(crate) fn installed(ctx: &StatementContext) -> impl Iterator<Item = Extensio
         name: PLPGSQL.into(),
         owner: BOOTSTRAP_ROLE_OID,
         comment: Available::named(PLPGSQL).ok().map(|own| own.comment.into()),
+        members: Vec::new(),
     };
     ctx.catalog
         .require_plpgsql(database)
@@ -36,16 +39,64 @@ pub(crate) fn installed(ctx: &StatementContext) -> impl Iterator<Item = Extensio
 pub fn pg_extension(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_extension")?;
     for own in installed(ctx) {
+        // pg_dump writes the rows and values of these.
+        let ids = own.members.iter().map(|it| it.object);
+        let dumped = Vec::from_iter(ids.filter(|it| ctx.catalog.relation(*it).is_some()));
+        let list = |element, value: fn(u32) -> Datum| match dumped.is_empty() {
+            true => Datum::Null,
+            false => array(element, dumped.iter().copied().map(value).collect()),
+        };
         out.push(&[
             ("oid", oid(own.oid)),
             ("extname", text(&own.name)),
             ("extowner", oid(own.owner)),
             ("extnamespace", oid(own.schema)),
-            ("extrelocatable", bool(own.name != PLPGSQL)),
+            (
+                "extrelocatable",
+                bool(Available::named(&own.name)?.is_relocatable()),
+            ),
             ("extversion", text(Available::named(&own.name)?.version)),
+            ("extconfig", list(SqlType::Oid, oid)),
+            ("extcondition", list(SqlType::Text, |_| text(""))),
         ])?;
     }
     Ok(out.rows)
+}
+
+/// The privileges that members began with.
+pub fn pg_init_privs(ctx: &StatementContext) -> Result<Vec<Row>> {
+    let mut out = RowBuilder::new("pg_catalog", "pg_init_privs")?;
+    for member in installed(ctx).flat_map(|it| it.members) {
+        let Some(it) = ctx
+            .catalog
+            .object(member.object)
+            .filter(|it| it.grants.acl.is_some())
+        else {
+            continue;
+        };
+        let mut acl = Acl::of(
+            it.owner,
+            &[(it.owner, it.kind.all()), (PUBLIC, member.public)],
+        );
+        acl.0.retain(|item| !item.privileges.is_empty());
+        out.push(&[
+            ("objoid", oid(it.oid)),
+            ("classoid", oid(class_of(it.kind))),
+            ("objsubid", int4(0)),
+            ("privtype", character('e')),
+            ("initprivs", super::grants::shown(&ctx.catalog, &acl)),
+        ])?;
+    }
+    Ok(out.rows)
+}
+
+/// The catalog that lists a member.
+fn class_of(kind: ObjectKind) -> u32 {
+    match kind {
+        ObjectKind::Schema => PG_NAMESPACE,
+        ObjectKind::Routine => PG_PROC,
+        _ => PG_CLASS,
+    }
 }
 
 /// The access methods that are built in, and those of installed extensions.
@@ -114,8 +165,8 @@ pub fn versions(ctx: &StatementContext) -> Result<Vec<Row>> {
                 bool(installed(ctx).any(|other| other.name == own.name)),
             ),
             ("superuser", bool(true)),
-            ("trusted", bool(true)),
-            ("relocatable", bool(own.name != PLPGSQL)),
+            ("trusted", bool(own.script().is_none())),
+            ("relocatable", bool(own.is_relocatable())),
             ("comment", text(own.comment)),
         ])?;
     }
@@ -141,6 +192,13 @@ pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Resu
         }
         for class in extension_classes().filter(|it| it.extension == own.name) {
             add((PG_OPCLASS, class.oid), (PG_EXTENSION, own.oid), 'e')?;
+        }
+        for it in own
+            .members
+            .iter()
+            .filter_map(|it| ctx.catalog.object(it.object))
+        {
+            add((class_of(it.kind), it.oid), (PG_EXTENSION, own.oid), 'e')?;
         }
         for named in own.types() {
             add(

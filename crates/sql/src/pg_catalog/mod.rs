@@ -278,6 +278,7 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
     ("pg_catalog", "pg_ts_parser", search::pg_ts_parser),
     ("pg_catalog", "pg_ts_template", search::pg_ts_template),
     ("pg_catalog", "pg_extension", extensions::pg_extension),
+    ("pg_catalog", "pg_init_privs", extensions::pg_init_privs),
     (
         "pg_catalog",
         "pg_available_extensions",

@@ -177,6 +177,7 @@ impl Binder<'_> {
             arguments.extend(value.filter(|_| parameter.mode.is_input()));
         }
         let is_built_in = routine.language == crate::catalog::routines::Language::Internal
+            && !routine.is_member()
             || routine.schema == PG_CATALOG_OID
             || tablefunc::has(routine);
         note((!is_built_in).then_some(routine.oid));

@@ -40,6 +40,7 @@ impl Session {
         self.check_temporary()?;
         self.unhide_indexes();
         let mark = self.active_mut()?.mark();
+        let mut taken = self.shared.taken.mark();
         let notices = self.notices.len();
         let mut runs = 0;
         let error = loop {
@@ -54,6 +55,7 @@ impl Session {
                 }
                 (Err(error), _) => break error,
             }
+            taken.repeat();
             self.notices.truncate(notices);
             self.active_mut()?.undo_writes_to(&mark)?;
             self.begin_statement().await?;
@@ -153,6 +155,7 @@ impl Session {
 
 /// What follows every definition.
 async fn completed(d: &mut DdlContext<'_>) -> Result<Footprint> {
+    ddl::extension::members::check(d)?;
     ddl::access::follow_changes(d).await?;
     ddl::row_type_columns::check_fields(d)?;
     Footprint::locked(d).await

@@ -27,6 +27,7 @@ mod copy;
 mod copy_encoding;
 mod copy_reader;
 mod copy_skipped;
+mod cron;
 mod cursors;
 mod defining;
 mod explain;
@@ -130,10 +131,14 @@ pub struct Session {
     /// The newest timestamp at which it has read or committed.
     seen: types::Timestamp,
     routines: routines::Routines,
+    /// The open connections of dblink.
+    remotes: crate::dblink::remote::Remotes,
     /// The client has asked for `replication=database`.
     pub(crate) replicates: bool,
     /// It is that of a subscription.
     applies: bool,
+    /// It commits only while it has the lock of its cron job.
+    is_cron_run: bool,
     /// If the client is a stream of another cluster.
     stream_end: Option<Box<crate::replicated::End>>,
 }
@@ -202,9 +207,11 @@ impl Session {
             kept: Kept::new(context),
             admission: Default::default(),
             routines: Default::default(),
+            remotes: BTreeMap::new(),
             seen: types::Timestamp::ZERO,
             replicates: false,
             applies: false,
+            is_cron_run: false,
             stream_end: None,
         };
         session.refresh_settings();

@@ -449,8 +449,10 @@ impl Session {
 
     pub(super) async fn commit_active(&mut self) -> Result<()> {
         let active = self.active_mut()?;
-        let has_work =
-            !active.deferred.is_empty() || active.sagas.is_some() || self.temporary.is_some();
+        let has_work = !active.deferred.is_empty()
+            || active.sagas.is_some()
+            || self.temporary.is_some()
+            || self.is_cron_run;
         if has_work && let Err(error) = self.before_commit().await {
             self.abort();
             return Err(error);
@@ -469,6 +471,9 @@ impl Session {
             self.deferred_checks().await?;
             if self.temporary.is_some() {
                 self.temporary_on_commit().await?;
+            }
+            if self.is_cron_run {
+                self.confirm_lock().await?;
             }
             self.sagas_on_commit().await
         })

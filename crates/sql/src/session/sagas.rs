@@ -144,6 +144,7 @@ impl StepSession {
             && session.temporary.is_none()
             && session.inbox.is_none()
             && session.cursors.is_empty()
+            && session.remotes.is_empty()
             && session.statements.is_empty()
     }
 }

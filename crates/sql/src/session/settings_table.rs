@@ -103,6 +103,13 @@ const CONNECTION_ASPECTS: Kind = Kind::List(&[
 
 /// Those that change what this program does.
 const EFFECTIVE: &[Definition] = &[
+    silent("cron.database_name", Kind::Text, ""),
+    silent("cron.enable_superuser_jobs", Kind::Bool, "on"),
+    silent("cron.launch_active_jobs", Kind::Bool, "on"),
+    silent("cron.log_run", Kind::Bool, "on"),
+    silent("cron.log_statement", Kind::Bool, "on"),
+    silent("cron.max_running_jobs", Kind::Integer(0, 1000), "32"),
+    silent("cron.timezone", Kind::TimeZone, "GMT"),
     silent("hnsw.ef_search", Kind::Integer(1, 1000), "40"),
     silent("ivfflat.probes", Kind::Integer(1, 32768), "1"),
     reported("application_name", Kind::Text, ""),
@@ -222,6 +229,10 @@ const ACCEPTED: &[Definition] = &[
     silent("check_function_bodies", Kind::Bool, "on"),
     silent("event_triggers", Kind::Bool, "on"),
     silent("constraint_exclusion", Kind::Text, "partition"),
+    silent("cron.host", Kind::Text, "localhost"),
+    silent("cron.log_min_messages", LOG_LEVELS, "warning"),
+    silent("cron.match_dom_and_dow", Kind::Stays(&["on", "off"]), "off"),
+    silent("cron.use_background_workers", Kind::Bool, "off"),
     silent("cursor_tuple_fraction", Kind::Real, "0.1"),
     silent("default_table_access_method", Kind::Text, "heap"),
     silent("default_tablespace", Kind::Text, ""),

@@ -38,6 +38,9 @@ pub(crate) async fn work(weak: &Weak<Instance>, mut job: Job, canceled: &CancelT
         ))
         .await;
     }
+    if let Work::Cron(through_micros) = job.work {
+        return Box::pin(crate::cron::launcher::work(weak, job, through_micros)).await;
+    }
     let mut failure: Option<Error> = None;
     let (mut rest, mut retries) = (FIRST_REST, 0);
     loop {
@@ -179,6 +182,7 @@ impl Session {
             | Work::Sagas(_)
             | Work::Backup
             | Work::Subscription(_)
+            | Work::Cron(_)
             | Work::Nothing => None,
         };
         let _acting = owner.map(|owner| self.act_as(Actor::Role(owner)));

@@ -2,14 +2,16 @@
 //!
 //! No rollback moves a slot back. But a query may run again without its client knowing: a row that it waited for has changed, or a
 //! lease has moved. Its calls then read the same stretches once more, or their changes would reach nobody.
+//!
+//! Nor does a rollback undo a call of dblink. That cannot be made up for, so it fails in a query that runs again.
 
 use crate::context::StatementContext;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use types::Timestamp;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use types::{Error, Result, SqlState, Timestamp};
 
 /// Calls that are remembered. A procedure may go on making them for ever.
 const MAX_CALLS: usize = 1024;
@@ -19,6 +21,10 @@ const MAX_CALLS: usize = 1024;
 pub(crate) struct Taken {
     count: AtomicU64,
     calls: Mutex<VecDeque<Call>>,
+    /// The count after the last call of dblink.
+    remote_count: AtomicU64,
+    /// Something that has made such a call runs again.
+    repeats_remote: AtomicBool,
 }
 
 /// Where something begins that may run again.
@@ -27,6 +33,7 @@ pub(crate) struct Mark {
     taken: Option<Arc<Taken>>,
     first: u64,
     is_repeated: bool,
+    repeats_remote: bool,
 }
 
 struct Call {
@@ -44,7 +51,20 @@ impl Taken {
             taken: Some(Arc::clone(self)),
             first: self.count.load(Relaxed),
             is_repeated: false,
+            repeats_remote: false,
         }
+    }
+
+    /// Before a call of dblink. 40001 if it may have been made already.
+    pub fn note_remote(&self) -> Result<()> {
+        if self.repeats_remote.load(Relaxed) {
+            let message = "could not serialize access due to concurrent update";
+            return Err(Error::new(SqlState::SERIALIZATION_FAILURE, message)
+                .detail("The statement would have to repeat a call of dblink."));
+        }
+        self.remote_count
+            .store(self.count.fetch_add(1, Relaxed) + 1, Relaxed);
+        Ok(())
     }
 
     pub(super) fn note(&self, slot: String, moved: Range<Timestamp>) {
@@ -82,6 +102,11 @@ impl Mark {
     pub fn repeat(&mut self) {
         self.is_repeated = true;
         self.set_due(true);
+        if let Some(taken) = &self.taken
+            && taken.remote_count.load(Relaxed) > self.first
+        {
+            self.repeats_remote |= !taken.repeats_remote.swap(true, Relaxed);
+        }
     }
 
     fn set_due(&self, is_due: bool) {
@@ -97,6 +122,9 @@ impl Drop for Mark {
     fn drop(&mut self) {
         if self.is_repeated {
             self.set_due(false);
+        }
+        if let Some(taken) = self.taken.as_ref().filter(|_| self.repeats_remote) {
+            taken.repeats_remote.store(false, Relaxed);
         }
     }
 }

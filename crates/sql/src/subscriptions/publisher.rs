@@ -2,6 +2,7 @@
 
 use super::stored::Subscription;
 use super::target::{qualified, quoted};
+use crate::dblink::{Destination, Link};
 use crate::functions::text_format::quote_literal;
 use crate::instance::Instance;
 use bytes::Bytes;
@@ -20,7 +21,7 @@ const SETTINGS: &str = "SET search_path = ''; SET datestyle = ISO; SET intervals
     SELECT set_config(name, '0', false) FROM pg_settings
     WHERE name IN ('statement_timeout', 'lock_timeout', 'transaction_timeout', 'idle_in_transaction_session_timeout')";
 
-/// Opens connections for logical replication, by libpq's connection strings.
+/// Opens connections for logical replication and for dblink, by libpq's connection strings.
 pub trait Connector: Send + Sync {
     /// User, hosts and database, without a password; 42601 if the string is malformed.
     fn describe(&self, connection: &str) -> Result<String>;
@@ -31,6 +32,9 @@ pub trait Connector: Send + Sync {
         connection: &'a str,
         name: &'a str,
     ) -> BoxFuture<'a, Result<Box<dyn PublisherConnection>>>;
+
+    /// Fails with 08001, or with 2F003 or 42501 if it would need the trust that it lacks.
+    fn link<'a>(&'a self, to: Destination<'a>) -> BoxFuture<'a, Result<Box<dyn Link>>>;
 }
 
 /// Errors are the publisher's, or 08006.
@@ -87,7 +91,7 @@ impl Instance {
     }
 
     pub(crate) fn connector(&self) -> Result<&dyn Connector> {
-        let none = || Error::unsupported("a subscription on a node without a network");
+        let none = || Error::unsupported("a connection from a node without a network");
         self.connector.get().map(|it| &**it).ok_or_else(none)
     }
 }

@@ -2,6 +2,7 @@
 
 use super::{cascade_notice, remove_sequence, shown};
 use crate::catalog::descriptor::*;
+use crate::catalog::extensions::Member;
 use crate::catalog::row_types::row_type_oid;
 use crate::catalog::store::{self, NameKind};
 use crate::ddl::{self, DdlContext, cleanup};
@@ -46,6 +47,22 @@ impl Plan {
         }
         tree.iter()
             .try_for_each(|member| self.depend_on_one(d, member))
+    }
+
+    /// Adds those of an extension, but for its schema, as if the statement had named them.
+    pub fn add_members(&mut self, d: &DdlContext<'_>, members: &[Member]) -> Result<()> {
+        let ids = || members.iter().map(|it| it.object);
+        self.routines
+            .extend(ids().filter(|it| d.catalog.routine(*it).is_some()));
+        for table in ids().filter_map(|it| d.catalog.table(it)) {
+            self.tables.insert(table.oid);
+            self.depend_on_table(d, table)?;
+        }
+        for sequence in ids().filter_map(|it| d.catalog.sequence(it)) {
+            self.sequences.insert(sequence.oid);
+            self.depend_on_values(d, sequence);
+        }
+        Ok(())
     }
 
     fn depend_on_one(&mut self, d: &DdlContext<'_>, table: &Arc<Table>) -> Result<()> {

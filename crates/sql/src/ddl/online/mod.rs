@@ -249,7 +249,9 @@ pub(crate) async fn step(d: &mut DdlContext<'_>, work: &mut Work) -> Result<bool
         Work::Copy(copy) => copy::step(d, copy.clone()).await?,
         Work::Constraint(check) => return check::step(d, check).await,
         Work::Deletion(entries) => return index::delete_entries(d, entries).await,
-        Work::Sagas(_) | Work::Backup | Work::Subscription(_) | Work::Nothing => None,
+        Work::Sagas(_) | Work::Backup | Work::Subscription(_) | Work::Cron(_) | Work::Nothing => {
+            None
+        }
     };
     let is_over = left.is_none();
     if let Some(left) = left {
@@ -270,6 +272,7 @@ pub(crate) async fn abandon(d: &mut DdlContext<'_>, work: &Work) -> Result<()> {
         | Work::Sagas(_)
         | Work::Backup
         | Work::Subscription(_)
+        | Work::Cron(_)
         | Work::Nothing => {
             return Ok(());
         }
@@ -310,6 +313,7 @@ pub(crate) async fn abandon(d: &mut DdlContext<'_>, work: &Work) -> Result<()> {
         | Work::Sagas(_)
         | Work::Backup
         | Work::Subscription(_)
+        | Work::Cron(_)
         | Work::Nothing => {}
     }
     d.put_table(changed).map(drop)

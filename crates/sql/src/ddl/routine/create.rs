@@ -20,7 +20,12 @@ use types::{Error, Result, SqlState, SqlType};
 /// As in PostgreSQL.
 const MAX_INPUTS: usize = 100;
 
-pub(super) async fn create(d: &mut DdlContext<'_>, create: &CreateRoutine) -> Result<()> {
+/// `extension`: the one whose script this is, and that has the routine built in.
+pub(in crate::ddl) async fn create(
+    d: &mut DdlContext<'_>,
+    create: &CreateRoutine,
+    extension: Option<&str>,
+) -> Result<()> {
     let (schema, name) = object_name(d, &create.name)?;
     let mut routine = Routine {
         database: d.database,
@@ -35,7 +40,9 @@ pub(super) async fn create(d: &mut DdlContext<'_>, create: &CreateRoutine) -> Re
         .options
         .iter()
         .try_for_each(|option| set_attribute(d, &mut routine, option))?;
-    if create.kind != RoutineKind::Aggregate {
+    if let Some(extension) = extension {
+        (routine.language, routine.body) = (Language::Internal, extension.into());
+    } else if create.kind != RoutineKind::Aggregate {
         (routine.language, routine.body) = body(&create.options)?;
     }
     create
@@ -83,7 +90,7 @@ pub(super) async fn create(d: &mut DdlContext<'_>, create: &CreateRoutine) -> Re
             .as_deref()
             != Some("off");
     let calls = Mutex::default();
-    if is_checked && routine.aggregate.is_none() {
+    if is_checked && routine.aggregate.is_none() && extension.is_none() {
         check_body(d, &Arc::new(routine.clone()), &calls)?;
     }
     if routine.language == Language::StandardSql {
@@ -283,7 +290,7 @@ fn result_type(d: &DdlContext<'_>, routine: &Routine, create: &CreateRoutine) ->
         pseudo::EVENT_TRIGGER if !routine.parameters.is_empty() || routine.returns_set => Err(
             invalid("event trigger functions cannot have declared arguments"),
         ),
-        pseudo::TRIGGER if routine.language != Language::Plpgsql => {
+        pseudo::TRIGGER if matches!(routine.language, Language::Sql | Language::StandardSql) => {
             Err(invalid("SQL functions cannot return type trigger"))
         }
         pseudo::TRIGGER if !routine.parameters.is_empty() || routine.returns_set => Err(invalid(

@@ -2,7 +2,7 @@
 
 mod aggregate;
 mod call_binding;
-mod create;
+pub(super) mod create;
 pub(super) mod dependents;
 pub(super) mod kept_calls;
 
@@ -26,7 +26,7 @@ pub(super) async fn execute(
 ) -> Result<String> {
     let (verb, kind) = match statement {
         RoutineStatement::Create(create) => {
-            create::create(d, create).await?;
+            create::create(d, create, None).await?;
             ("CREATE", Some(create.kind))
         }
         RoutineStatement::Alter(name, options) => {
@@ -237,7 +237,7 @@ impl DdlContext<'_> {
         })
     }
 
-    async fn lock_own_routine(&mut self, oid: ObjectId) -> Result<Routine> {
+    pub(super) async fn lock_own_routine(&mut self, oid: ObjectId) -> Result<Routine> {
         let routine = self.lock_routine(oid, LockMode::Update).await?;
         self.must_own(routine.owner, routine.kind.name(), &routine.name)?;
         Ok(Routine::clone(&routine))

@@ -83,6 +83,13 @@ pub const AVAILABLE: &[Available] = &[
         register: cube::register,
     },
     Available {
+        name: crate::dblink::EXTENSION,
+        version: "1.2",
+        comment: "connect to other PostgreSQL databases from within a database",
+        refused: "",
+        register: |_| {},
+    },
+    Available {
         name: "earthdistance",
         version: "1.2",
         comment: "calculate great-circle distances on the surface of the Earth",
@@ -121,6 +128,13 @@ pub const AVAILABLE: &[Available] = &[
         name: "moddatetime",
         version: "1.0",
         comment: "functions for tracking last modification time",
+        refused: "",
+        register: |_| {},
+    },
+    Available {
+        name: crate::cron::EXTENSION,
+        version: "1.6",
+        comment: "Job scheduler for PostgreSQL",
         refused: "",
         register: |_| {},
     },
@@ -233,6 +247,20 @@ impl Available {
     /// The extension that must be installed before it.
     pub fn required(&self) -> Option<&'static str> {
         (self.name == "earthdistance").then_some("cube")
+    }
+
+    /// The definitions of its members, if it has any. Only a superuser may install such an extension.
+    pub fn script(&self) -> Option<&'static str> {
+        match self.name {
+            crate::cron::EXTENSION => Some(crate::cron::SCRIPT),
+            crate::dblink::EXTENSION => Some(crate::dblink::SCRIPT),
+            _ => None,
+        }
+    }
+
+    /// If not, it is in `pg_catalog`.
+    pub fn is_relocatable(&self) -> bool {
+        !matches!(self.name, PLPGSQL | crate::cron::EXTENSION)
     }
 
     pub fn has_operators(&self) -> bool {

@@ -84,7 +84,9 @@ impl Frame<'_> {
     ) -> Deep<'_, Result<Datum>> {
         Deep::new(async move {
             if callee.routine.language == Language::Internal {
-                let value = if crate::sagas::routines::has(&callee.routine) {
+                let value = if callee.routine.is_member() {
+                    Box::pin(session.member_call(&callee, &arguments)).await?
+                } else if crate::sagas::routines::has(&callee.routine) {
                     Box::pin(session.saga_call(&callee, &arguments)).await?
                 } else if crate::replicated::routines::has(&callee.routine) {
                     Box::pin(session.replication_call(&callee, &arguments)).await?

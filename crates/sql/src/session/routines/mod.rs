@@ -9,12 +9,14 @@
 mod assign;
 mod bodies;
 mod code;
+mod cron;
 mod crosstab;
 mod errors;
 mod events;
 mod frame;
 mod loops;
 mod machine;
+mod members;
 mod results;
 mod series;
 mod serving;

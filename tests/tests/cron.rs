@@ -1,0 +1,66 @@
+//! A cron job in a simulated cluster whose first machine dies.
+
+use crate::sagas::node::{Members, Node, simulate};
+use parking_lot::Mutex;
+use sim::cluster_world::guest::{Guest, Seat};
+use sim::cluster_world::{Fault, Options};
+use sim::executor::NodeId;
+use std::sync::Arc;
+
+const SECOND: u64 = 1_000_000_000;
+
+/// A run takes longer than the job's period. Two that overlapped would write the same number.
+const SETUP: &str = "CREATE EXTENSION IF NOT EXISTS pg_cron; CREATE TABLE IF NOT EXISTS log (n int8, node int);
+    SELECT cron.schedule('count', '1 second', 'SET phantom.executor = ''rows''; DO $$ DECLARE n int8 := (SELECT count(*) FROM log);
+        BEGIN PERFORM pg_sleep(1.9); INSERT INTO log VALUES (n, pg_backend_pid() / 1000000); END $$')";
+const OUTCOME: &str = "SELECT count(*) = count(DISTINCT n), (SELECT count(*) <= 1 FROM cron.job_run_details WHERE status = 'running')
+    FROM log HAVING count(DISTINCT node) > 1 AND count(*) > 4";
+
+#[derive(Default)]
+struct Counter {
+    members: Members,
+    last: Mutex<Option<types::Result<Vec<String>>>>,
+}
+
+impl Guest for Counter {
+    fn start(self: Arc<Self>, seat: Seat) {
+        let spawn = Arc::clone(&seat.env.spawn);
+        let life = async move {
+            let node = Node::open(seat, Arc::clone(&self.members)).await;
+            while node.run(&mut None, SETUP).await.is_err() {}
+            loop {
+                let outcome = node.run(&mut None, OUTCOME).await;
+                *self.last.lock() = Some(outcome);
+                node.sleep(1000).await;
+            }
+        };
+        spawn.spawn("counter", Box::pin(life));
+    }
+
+    fn wind_down(&self) {}
+
+    fn verdict(&self) -> Option<Result<(), String>> {
+        let row = self.last.lock().clone()?.ok()?.pop()?;
+        Some(if row == "t|t" { Ok(()) } else { Err(row) })
+    }
+
+    fn describe(&self) -> String {
+        format!("{:?}", self.last.lock())
+    }
+}
+
+#[test]
+fn runs_go_on_at_another_node_and_do_not_overlap() {
+    let crash = Fault::Crash {
+        node: NodeId(1),
+        machine: true,
+        away_nanos: 60 * SECOND,
+        moves: false,
+    };
+    let options = Options {
+        fault_nanos: 10 * SECOND,
+        faults: Some(vec![(6 * SECOND, crash)]),
+        ..Options::default()
+    };
+    simulate(1, &options, Arc::new(Counter::default())).unwrap_or_else(|it| panic!("{it}"));
+}
