@@ -3,7 +3,7 @@
 use super::DdlContext;
 use super::rows::{IndexExpressions, Rows};
 use crate::access::Actor;
-use crate::catalog::descriptor::{Index, IndexKey, IndexKind, Table};
+use crate::catalog::descriptor::{Index, IndexKind, Table};
 use crate::catalog::extensions::{ExtensionClass, extension_classes};
 use crate::vectors::{self, Centroids, POINTS_PER_LIST, Training, VectorIndex};
 use std::ops::RangeInclusive;
@@ -83,10 +83,7 @@ fn class_of(table: &Table, index: &Index) -> Result<ExtensionClass> {
 }
 
 fn column_type<'t>(table: &'t Table, index: &'t Index) -> &'t SqlType {
-    match &index.columns[0].key {
-        IndexKey::Column(position) => &table.columns[*position].sql_type,
-        IndexKey::Expression(_, sql_type) => sql_type,
-    }
+    index.columns[0].sql_type(table)
 }
 
 fn check_options(index: &Index) -> Result<()> {

@@ -33,10 +33,7 @@ fn exclusion_operators(table: &Table, index: &Index) -> Datum {
         .iter()
         .zip(&exclusion.operators)
         .map(|(column, symbol)| {
-            let sql_type = match &column.key {
-                IndexKey::Column(position) => &table.columns[*position].sql_type,
-                IndexKey::Expression(_, sql_type) => sql_type,
-            };
+            let sql_type = column.sql_type(table);
             oid(super::lesser::operator_of(symbol, sql_type).unwrap_or(0))
         });
     array(

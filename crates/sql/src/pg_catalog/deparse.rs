@@ -255,10 +255,7 @@ pub fn exclusion_definition(
         .iter()
         .zip(&exclusion.operators)
         .map(|(column, symbol)| {
-            let sql_type = match &column.key {
-                IndexKey::Column(position) => &table.columns[*position].sql_type,
-                IndexKey::Expression(_, sql_type) => sql_type,
-            };
+            let sql_type = column.sql_type(table);
             match catalog.extension_of_type(table.database, sql_type.oid()) {
                 Some(extension) => catalog.member_name(extension, path, symbol),
                 None => symbol.clone(),
