@@ -50,6 +50,15 @@ impl State {
         true
     }
 
+    /// Answers those whose waits the table has ended to break cycles.
+    fn answer_untied(&mut self) {
+        let passed = self.table.take_passed();
+        self.wake(passed);
+        for (ticket, error) in self.table.take_refused() {
+            self.fail(ticket, error);
+        }
+    }
+
     fn wake(&mut self, granted: Vec<Ticket>) {
         for ticket in granted {
             if let Some(waiter) = self.waiters.remove(&ticket) {
@@ -93,8 +102,7 @@ impl LockManager {
             },
         };
         let acquired = state.table.acquire(txn, key, mode);
-        let passed = state.table.take_passed();
-        state.wake(passed);
+        state.answer_untied();
         let ticket = match acquired {
             Ok(Acquire::Granted) => return MaybeReady::ready(Ok(true)),
             Ok(Acquire::Wait(ticket)) => ticket,
@@ -159,14 +167,16 @@ impl LockManager {
 
     /// Makes the heirs holders of keys that the pool holds. `false`: one of them is not held any more.
     pub fn inherit(&self, pool: TxnId, heirs: &[Heir]) -> bool {
-        let table = &mut self.state.lock().table;
+        let mut state = self.state.lock();
         for (heir, keys) in heirs {
             for key in keys {
-                match table.held(pool, key) {
-                    Some(mode) => table.impose(*heir, key, mode),
+                match state.table.held(pool, key) {
+                    Some(mode) => state.table.impose(*heir, key, mode),
                     None => return false,
                 }
             }
+            state.table.untie_cycles_of(*heir);
+            state.answer_untied();
         }
         true
     }

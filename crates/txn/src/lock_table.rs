@@ -31,6 +31,8 @@
 //! - A holder that strengthens its lock goes before all who hold nothing, because they wait for it anyway.
 //! - A gateway that has given up on an answer asks again, and the first request may still wait. The second one joins it at its
 //!   place. At the end of the queue it would wait for transactions that wait for the first.
+//! - Who asks for a table in `Exclusive`, which excludes no more there than `Update`, offers to *give way*: if its wait becomes part
+//!   of a cycle, it is the one that is refused. That is for definitions, which can give their tables back and begin again.
 //! - A wait that would close any other cycle is refused (40P01) when it begins, so each deadlock is found at
 //!   once and costs exactly one transaction, the one whose wait closed it. A cycle can only be
 //!   closed by a wait that begins: what is granted adds edges of the waits-for graph only to transactions that go on,
@@ -66,6 +68,7 @@ use crate::kv::{self, LockMode, TxnId};
 use crate::runs::Runs;
 use crate::{advisory, deadlock};
 use cycles::Edge;
+pub(crate) use cycles::gives_way;
 pub use queues::{ListedLock, Queue, Waiting};
 use rustc_hash::{FxHashMap, FxHashSet};
 use smallvec::SmallVec;
@@ -243,6 +246,8 @@ pub struct LockTable {
     has_relatives: bool,
     /// See [`LockTable::take_passed`].
     passed: Vec<Ticket>,
+    /// See [`LockTable::take_refused`].
+    refused: Vec<(Ticket, Error)>,
     next_ticket: u64,
     bytes: usize,
     limits: LockLimits,
@@ -257,7 +262,8 @@ impl LockTable {
     }
 
     /// Takes or strengthens a lock, or queues for it. A deadlock is 40P01, a full table 53200;
-    /// then nothing has changed for `txn`. Others may be granted in any case: see [`LockTable::take_passed`].
+    /// then nothing has changed for `txn`. Others may be granted or refused in any case: see [`LockTable::take_passed`] and
+    /// [`LockTable::take_refused`].
     pub fn acquire(&mut self, txn: TxnId, key: &[u8], mode: LockMode) -> Result<Acquire> {
         if self.grant_at_once(txn, key, mode)? {
             return Ok(Acquire::Granted);
@@ -283,14 +289,9 @@ impl LockTable {
         let held = self.transactions.entry(txn).or_default();
         held.waiting.push(ticket);
         while let Some(cycle) = self.find_cycle(txn) {
-            let passed = cycle
-                .iter()
-                .map(|edge| self.let_pass(edge.ticket))
-                .find(|passed| !passed.is_empty());
-            if let Some(passed) = passed {
-                self.passed
-                    .extend(passed.iter().filter(|it| **it != ticket));
-                if passed.contains(&ticket) {
+            if self.untie(&cycle, Some(ticket)) {
+                if let Some(at) = self.passed.iter().position(|it| *it == ticket) {
+                    self.passed.remove(at);
                     return Ok(Acquire::Granted);
                 }
                 continue;

@@ -1,7 +1,7 @@
 //! What a DDL statement works with.
 
 use super::analysis::Analyser;
-use super::cleanup;
+use super::{LockOrder, cleanup};
 use crate::access::{Privileges, roles};
 use crate::catalog::descriptor::*;
 use crate::catalog::id_map::IdMap;
@@ -17,7 +17,7 @@ use crate::monitor::Use;
 use crate::pg_catalog::relations::schema_name;
 use crate::query::type_names;
 use crate::response::Notice;
-use crate::table_codec::{LockOut, table_lock_key};
+use crate::table_codec::LockOut;
 use sharding::table_rule::rule_key;
 use sqlparser::ast::DataType;
 use std::sync::Arc;
@@ -43,6 +43,7 @@ pub struct DdlContext<'a> {
     pub analyser: &'a dyn Analyser,
     /// From `lock_timeout`.
     pub wait: WaitPolicy,
+    pub lock_order: &'a mut LockOrder,
     /// The statement is all of its transaction.
     pub is_alone: bool,
     /// Work on rows that the statement has left to jobs, and waits for after its commit. `None`: it must do all of it
@@ -332,9 +333,7 @@ impl DdlContext<'_> {
     pub(super) async fn lock_table(&mut self, oid: ObjectId) -> Result<Arc<Table>> {
         let mut writers = LockOut::new(self.txn);
         loop {
-            self.txn
-                .lock(&table_lock_key(oid), LockMode::Update, self.wait)
-                .await?;
+            self.lock_order.lock(self.txn, oid, self.wait).await?;
             self.refresh(oid, LockMode::Update).await?;
             let table = self.catalog.table(oid).cloned().ok_or_else(|| gone(oid))?;
             if writers.lock(self.txn, &table, self.wait).await? {

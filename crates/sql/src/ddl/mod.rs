@@ -15,7 +15,7 @@
 //!   descriptor.
 //! - A table that is changed is also locked by its table key, which every writer of rows holds in
 //!   `KeyShare`: a change waits for open transactions that wrote to the table, and they for it. A table
-//!   with regions has several such keys (`table_codec::LockOut`).
+//!   with regions has several such keys (`table_codec::LockOut`). A change of several tables gives way to their writers (`lock_order`).
 //! - What a definition comes to need is locked after it has run, and it runs again if that has changed (`concurrent`).
 //!
 //! # What it does with rows
@@ -64,6 +64,7 @@ mod large_objects;
 mod lesser;
 mod like;
 mod locality;
+mod lock_order;
 pub(crate) mod materialized;
 mod named_type;
 mod names;
@@ -109,6 +110,7 @@ pub use constraints::{columns_used, parse_expression};
 pub use context::DdlContext;
 pub(crate) use index::columns_needed;
 pub use index::{complete_indexes, rebuilt_as};
+pub use lock_order::LockOrder;
 pub use names::quote_ident;
 pub(crate) use rows::{IndexExpressions, is_empty_in};
 pub(crate) use sequence::regclass_constant;

@@ -194,6 +194,7 @@ impl World {
                 claim: Default::default(),
                 analyser: &TinyAnalyser,
                 wait: WaitPolicy::NoWait,
+                lock_order: &mut super::LockOrder::default(),
                 is_alone: false,
                 jobs: None,
                 cascades: false,

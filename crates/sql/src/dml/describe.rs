@@ -11,10 +11,14 @@ use types::routine::Event;
 
 impl DmlPlan {
     /// The keys that are locked in KeyShare while rows are written: those of the target and, if rows that
-    /// others refer to may change, of the tables that refer to it.
+    /// others refer to may change, of the tables that refer to it. The target's comes first, also if its partitions are older.
     pub fn lock_keys(&self) -> impl Iterator<Item = &[u8]> {
-        let tables = self.set.tables();
-        tables
+        let oid = self.target.table.oid;
+        let target = self.set.tables().find(|it| it.table.oid == oid);
+        let others = self.set.tables().filter(move |it| it.table.oid != oid);
+        target
+            .into_iter()
+            .chain(others)
             .map(|prepared| &prepared.lock_key[..])
             .chain(self.rules.iter().flat_map(|it| it.lock_keys()))
     }

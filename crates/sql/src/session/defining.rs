@@ -1,5 +1,5 @@
 //! How a session runs a definition: on its transaction's copy of the catalog, and again if others have overtaken it
-//! ([`crate::ddl::concurrent`]).
+//! ([`crate::ddl::concurrent`]), or it has given way to writers ([`LockOrder`]).
 
 use super::Session;
 use super::transaction::Working;
@@ -7,13 +7,14 @@ use crate::catalog::Catalog;
 use crate::catalog::shared::CatalogChange;
 use crate::cluster::require_version;
 use crate::ddl::concurrent::{Footprint, has_met_changes};
-use crate::ddl::{self, DdlContext};
+use crate::ddl::{self, DdlContext, LockOrder};
 use std::sync::Arc;
 use txn::kv::WaitPolicy;
 use types::release::Release;
 use types::{Error, Result, SqlState};
 
-/// Runs of one definition. It keeps its locks, so each further one needs another transaction to come between at a new object.
+/// Runs of one definition. Each further one needs another transaction to come between at a new object, or a writer that takes its
+/// tables in another order.
 const MAX_RUNS: usize = 16;
 
 impl Session {
@@ -42,33 +43,58 @@ impl Session {
         let mark = self.active_mut()?.mark();
         let mut taken = self.shared.taken.mark();
         let notices = self.notices.len();
-        let mut runs = 0;
+        let locks = self.active_mut()?.txn.locks_asked();
+        let (mut runs, mut order) = (0, LockOrder::default());
         let error = loop {
             runs += 1;
             let next = again(&run).filter(|_| runs < MAX_RUNS);
-            match (self.run_unless_overtaken(wait, run).await, next) {
+            let outcome = match self.begin_run(wait, &mut order, runs, next.is_some()).await {
+                Ok(()) => self.run_unless_overtaken(wait, &mut order, run).await,
+                Err(error) => Err(error),
+            };
+            match (outcome, next) {
                 (Ok(Some(value)), _) => return self.active_mut()?.keep(mark).map(|()| value),
                 (Ok(None), Some(next)) => run = next,
                 (Ok(None), None) => {
                     let message = "could not serialize access due to a concurrent definition";
                     break Error::new(SqlState::SERIALIZATION_FAILURE, message);
                 }
+                (Err(_), Some(next)) if order.has_given_way() => run = next,
                 (Err(error), _) => break error,
             }
             taken.repeat();
             self.notices.truncate(notices);
             self.active_mut()?.undo_writes_to(&mark)?;
-            self.begin_statement().await?;
+            if order.has_given_way() {
+                self.active_mut()?.txn.unlock_since(locks);
+            }
         };
         self.jobs.clear();
         self.active_mut()?.undo_to(mark)?;
         Err(error)
     }
 
+    /// Each run but the first gets a newer snapshot and catalog.
+    async fn begin_run(
+        &mut self,
+        wait: WaitPolicy,
+        order: &mut LockOrder,
+        number: usize,
+        may_give_way: bool,
+    ) -> Result<()> {
+        let txn = &mut self.active_mut()?.txn;
+        order.begin_run(txn, wait, may_give_way).await?;
+        if number > 1 {
+            self.begin_statement().await?;
+        }
+        Ok(())
+    }
+
     /// Unless it gives a value, its writes are left to be undone.
     async fn run_unless_overtaken<T>(
         &mut self,
         wait: WaitPolicy,
+        lock_order: &mut LockOrder,
         run: impl AsyncFnOnce(&mut DdlContext<'_>) -> Result<T>,
     ) -> Result<Option<T>> {
         let mut statement = self.statement_context(false)?.with_calls();
@@ -92,6 +118,7 @@ impl Session {
             claim,
             analyser: &analyser,
             wait,
+            lock_order,
             is_alone,
             jobs: is_alone.then(Vec::new),
             cascades: false,

@@ -16,6 +16,7 @@
 //! - Who waits in a cycle only for its turn, as a writer behind a definition that waits itself, is let pass by its store, and
 //!   nobody is ended. Only that store can tell it from a wait for a holder. So a cycle with a wait that may be of this kind is broken
 //!   there in either case, by letting it pass or by ending it, and other stores leave it [`SPARED_LOOKS`] more looks.
+//!   If a wait of the cycle at that store has offered to give way ([`crate::LockTable`]), that one is ended instead.
 //! - The answers are of different moments, so a cycle is asked for once more: all its waits must have lasted from before the
 //!   first question's end until after the second one's begin.
 //! - A wait that is over by the next look is asked about by nobody, and has cost nothing.
@@ -23,7 +24,7 @@
 use super::asking::Shared;
 use crate::deadlock;
 use crate::kv::{Key, TxnId};
-use crate::lock_table::{Queue, Ticket, Waiting};
+use crate::lock_table::{Queue, Ticket, Waiting, gives_way};
 use futures::future::{Either, join_all, select};
 use rustc_hash::{FxHashMap, FxHashSet};
 use std::collections::{BTreeSet, VecDeque};
@@ -207,11 +208,14 @@ impl Graph {
         cycles.collect()
     }
 
-    /// As [`Graph::cycles`], after those that begin with one of [`Graph::passing`]. Once one is broken, the others through the
-    /// same wait no longer last.
+    /// As [`Graph::cycles`], after those that begin with a wait that gives way, and with one of [`Graph::passing`]. Once one is
+    /// broken, the others through the same wait no longer last.
     pub(super) fn cycles_in_turn(&self) -> Vec<Vec<Wait>> {
-        let passing = self.passing().into_iter();
-        let first = passing.filter_map(|waiting| self.cycle(waiting.txn.session()));
+        let giving_way = self.queues[..self.own].iter().flat_map(|queue| {
+            (queue.waiting.iter().copied()).filter(|it| gives_way(&queue.key, it.mode))
+        });
+        let first = (giving_way.chain(self.passing()))
+            .filter_map(|waiting| self.cycle(waiting.txn.session()));
         first.chain(self.cycles()).collect()
     }
 

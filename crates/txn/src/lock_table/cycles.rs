@@ -6,8 +6,44 @@ use crate::kv::{LockMode, TxnId};
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 use std::sync::Arc;
+use types::Error;
+
+/// Whether such a wait is the first of a cycle to be ended.
+pub(crate) fn gives_way(key: &[u8], mode: LockMode) -> bool {
+    mode == LockMode::Exclusive && types::key::is_table_lock(key)
+}
 
 impl LockTable {
+    /// The waits that have given way to others, each with its error. To be asked whenever [`LockTable::take_passed`] is.
+    pub fn take_refused(&mut self) -> Vec<(Ticket, Error)> {
+        std::mem::take(&mut self.refused)
+    }
+
+    /// After locks were imposed on a transaction that may be waiting: breaks the cycles that cost no transaction.
+    pub fn untie_cycles_of(&mut self, txn: TxnId) {
+        while self.find_cycle(txn).is_some_and(|it| self.untie(&it, None)) {}
+    }
+
+    /// Lets one wait of a cycle pass, or refuses one that gives way. `false`: there is none, but perhaps the one that is `asking`.
+    pub(super) fn untie(&mut self, cycle: &[Edge], asking: Option<Ticket>) -> bool {
+        let mut passing = cycle.iter().map(|edge| self.let_pass(edge.ticket));
+        if let Some(passed) = passing.find(|passed| !passed.is_empty()) {
+            self.passed.extend(passed);
+            return true;
+        }
+        let first = cycle.iter().find(|it| gives_way(&it.key, it.mode));
+        let Some(edge) = first.filter(|it| Some(it.ticket) != asking) else {
+            return false;
+        };
+        let (granted, error) = (
+            self.cancel(edge.ticket),
+            deadlock::error(cycle.iter().map(Edge::wait)),
+        );
+        self.passed.extend(granted);
+        self.refused.push((edge.ticket, error));
+        true
+    }
+
     /// What a transaction waits for, under all names of its session.
     pub(super) fn waits_of(&self, txn: TxnId) -> SmallVec<[Ticket; 1]> {
         if self.has_relatives {

@@ -47,6 +47,10 @@ pub(in crate::ddl) async fn follow(
                 _ => return Err(must_recurse()),
             }
         }
+        if table.partitioning.is_some() {
+            // No rows are read before all writers are out: the statement may have to give way to one.
+            lock_tree(d, *oid).await?;
+        }
         for partition in table.partitions() {
             inherit(d, &table, partition, &wanted).await?;
         }

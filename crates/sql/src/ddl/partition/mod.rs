@@ -103,8 +103,9 @@ pub(super) fn owned_table(d: &DdlContext<'_>, name: &ast::ObjectName) -> Result<
 
 /// Locks a table and all below it, and returns them, each once and after one of its parents.
 pub(super) async fn lock_tree(d: &mut DdlContext<'_>, oid: ObjectId) -> Result<Vec<Arc<Table>>> {
-    let (mut tree, mut left, mut seen) = (Vec::new(), vec![oid], BTreeSet::new());
-    while let Some(oid) = left.pop() {
+    let (mut tree, mut left, mut seen) = (Vec::new(), BTreeSet::from([oid]), BTreeSet::new());
+    // By their ids, as writers take them.
+    while let Some(oid) = left.pop_first() {
         let table = d.lock_table(oid).await?;
         left.extend(table.children().filter(|it| seen.insert(*it)));
         tree.push(table);
