@@ -18,6 +18,7 @@
 //! types are stored alike.
 
 use crate::jsonb::Jsonb;
+use crate::packed::citext::CITEXT;
 use crate::packed::xid::Xid;
 use crate::record;
 use crate::stored::{self, take_array};
@@ -88,12 +89,17 @@ pub fn same_storage(old: &SqlType, new: &SqlType) -> bool {
     if fixed_width(old) != fixed_width(new) {
         return false;
     }
+    let is_text = |it: &SqlType| it.uncollated().is_string() || CITEXT.is(it);
     match (old, new) {
         (SqlType::Numeric(Some((_, a))), SqlType::Numeric(Some((_, b)))) => {
             fixed_width(old).is_none() || a == b
         }
         (SqlType::Array(a), SqlType::Array(b)) => a == b || (a.is_string() && b.is_string()),
-        _ if old.is_string() => new.is_string(),
+        (
+            SqlType::Timestamp(_) | SqlType::TimestampTz(_),
+            SqlType::Timestamp(_) | SqlType::TimestampTz(_),
+        ) => true,
+        _ if is_text(old) => is_text(new),
         _ if old.is_oid() => new.is_oid(),
         _ => old.same_base(new),
     }

@@ -53,6 +53,26 @@ impl TimeZone {
         }
     }
 
+    /// Whether its offset is zero at all times.
+    pub fn is_utc(&self) -> bool {
+        match self {
+            TimeZone::Utc => true,
+            TimeZone::Fixed(seconds) => *seconds == 0,
+            TimeZone::Named(zone) => matches!(
+                zone.name().trim_start_matches("Etc/"),
+                "UTC"
+                    | "UCT"
+                    | "Universal"
+                    | "Zulu"
+                    | "GMT"
+                    | "GMT0"
+                    | "GMT+0"
+                    | "GMT-0"
+                    | "Greenwich"
+            ),
+        }
+    }
+
     fn named(name: &str) -> Option<TimeZone> {
         // The exact name first: the search through all six hundred is for odd spellings only.
         name.parse::<chrono_tz::Tz>()

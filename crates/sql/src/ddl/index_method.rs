@@ -261,7 +261,7 @@ fn fits_key(method: &str, class: Option<&String>, sql_type: &SqlType) -> bool {
 }
 
 /// Gives the `gist`, `spgist` and `brin` indexes that have entries the kind that suits the types in `changed`, or takes their entries away.
-/// Types that need different kinds are stored differently, so the caller rewrites the table.
+/// The caller builds them anew.
 pub(super) async fn follow_types(
     d: &mut DdlContext<'_>,
     before: &Arc<Table>,

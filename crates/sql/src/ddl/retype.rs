@@ -1,7 +1,9 @@
 //! ALTER TABLE … ALTER COLUMN … TYPE.
 //!
 //! The columns of one statement change together, as in PostgreSQL: each USING reads the row as it was before the statement, and
-//! a table is rewritten once. Constraints are checked when all tables below it have followed.
+//! a table is rewritten once, if at all (`in_place`). Constraints are checked when all tables below it have followed.
+
+mod in_place;
 
 use super::alter_sequence::change_type;
 use super::alter_table::current;
@@ -13,8 +15,9 @@ use super::index_method::Method;
 use super::names::{ident, no_column, quote_ident};
 use super::revalidation::{self, Replaced};
 use super::rewrite::{self, NewValue};
-use super::{DdlContext, rows};
+use super::{DdlContext, rows, time_literals};
 use crate::catalog::descriptor::*;
+use in_place::is_widening;
 use sqlparser::ast::{
     AlterColumnOperation, AlterTableOperation, DataType, Expr, Ident, ObjectName,
 };
@@ -98,6 +101,7 @@ async fn change_table(
         columns.insert(position, new);
     }
     for position in columns.keys() {
+        fix_time_literals(d, &mut changed, *position)?;
         recheck_expressions(d, &changed, *position)?;
         recheck_indexes(d, &mut changed, *position)?;
     }
@@ -158,6 +162,13 @@ async fn convert_rows(
     }
     if is_empty || values.is_empty() {
         d.put_table(changed)?;
+        return Ok(replaced);
+    }
+    let zone = &d.statement.settings.time_zone.zone;
+    if columns.values().all(|it| it.is_plain())
+        && let Some(stale) = in_place::stale_indexes(table, &changed, values.keys().copied(), zone)?
+    {
+        in_place::change(d, table, changed, &stale).await?;
         return Ok(replaced);
     }
     changed.data_id = d.data_id_for(&changed).await?;
@@ -314,20 +325,21 @@ fn only_casts(expression: &Expr, column: &str) -> bool {
     }
 }
 
-/// Types between which every value stays what it is, so rows need no look.
-fn is_widening(old: &SqlType, new: &SqlType) -> bool {
-    // Of a second. Without a precision there are microseconds.
-    let digits = |it: &SqlType| u8::try_from(it.typmod()).unwrap_or(6);
-    match (old, new) {
-        _ if old == new => true,
-        (SqlType::Varchar(_) | SqlType::Text, SqlType::Text | SqlType::Varchar(None)) => true,
-        (SqlType::Varchar(Some(a)), SqlType::Varchar(Some(b))) => a <= b,
-        (SqlType::Numeric(_), SqlType::Numeric(None)) => true,
-        (SqlType::Interval(_), SqlType::Interval(None)) => true,
-        _ if old.is_datetime() && old.same_base(new) => digits(old) <= digits(new),
-        (SqlType::Numeric(Some((p, s))), SqlType::Numeric(Some((q, t)))) => s == t && p <= q,
-        _ => false,
+/// A constant that is compared with the column may now be a `timestamptz`, which all sessions must read alike.
+fn fix_time_literals(d: &DdlContext<'_>, changed: &mut Table, position: usize) -> Result<()> {
+    let table = Arc::new(changed.clone());
+    let analyse = |it: &Expr| d.analyser.expression(d.catalog, Some(&table), it, None);
+    let checks = changed.checks.iter_mut().map(|it| &mut it.expression);
+    for text in checks.chain(changed.indexes.iter_mut().flat_map(Index::expressions_mut)) {
+        let kept = parse_expression(text)?;
+        if columns_used(&table, &kept).contains(&position) {
+            let fixed = time_literals::fixed(d, &kept, analyse);
+            if fixed != kept {
+                *text = fixed.to_string();
+            }
+        }
     }
+    Ok(())
 }
 
 /// Checks and generated columns over the column must still make sense.
@@ -383,22 +395,4 @@ fn recheck_indexes(d: &DdlContext<'_>, changed: &mut Table, position: usize) -> 
         Method::check_keys(d, &table, index)?;
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn widening() {
-        let varchar = |n| SqlType::Varchar(Some(n));
-        assert!(is_widening(&varchar(5), &varchar(10)));
-        assert!(!is_widening(&varchar(10), &varchar(5)));
-        assert!(is_widening(&varchar(10), &SqlType::Text));
-        let timestamp = SqlType::Timestamp;
-        assert!(is_widening(&timestamp(Some(0)), &timestamp(Some(3))));
-        assert!(is_widening(&timestamp(None), &timestamp(Some(6))));
-        assert!(!is_widening(&timestamp(None), &timestamp(Some(3))));
-        assert!(!is_widening(&SqlType::Int4, &SqlType::Int8));
-    }
 }

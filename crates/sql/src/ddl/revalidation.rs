@@ -4,7 +4,7 @@ use super::alter_table::current;
 use super::constraints::{check_key_types, columns_used, parse_expression};
 use super::names::ident;
 use super::{DdlContext, validation};
-use crate::catalog::descriptor::{ForeignKey, ObjectId};
+use crate::catalog::descriptor::{Check, ForeignKey, ObjectId, Table};
 use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -26,10 +26,7 @@ pub(super) async fn check(d: &mut DdlContext<'_>, columns: &[Replaced]) -> Resul
     for column in columns {
         let table = current(d, column.table)?;
         for check in table.checks.iter().filter(|it| !it.not_valid) {
-            let condition = parse_expression(&check.expression)?;
-            if columns_used(&table, &condition).contains(&column.position)
-                || reads_whole_row(&table.name, &condition)
-            {
+            if reads_column(&table, check, column.position)? {
                 checks.insert((table.oid, check.oid));
             }
         }
@@ -75,6 +72,12 @@ pub(super) async fn check(d: &mut DdlContext<'_>, columns: &[Replaced]) -> Resul
         }
     }
     Ok(())
+}
+
+pub(super) fn reads_column(table: &Table, check: &Check, position: usize) -> Result<bool> {
+    let condition = parse_expression(&check.expression)?;
+    Ok(columns_used(table, &condition).contains(&position)
+        || reads_whole_row(&table.name, &condition))
 }
 
 fn reads_whole_row(table: &str, condition: &Expr) -> bool {

@@ -32,7 +32,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 use txn::{Isolation, ReadScope};
-use types::Result;
+use types::{Result, SqlType};
 
 /// Statistics are stale after so many changed rows and this share of the table, as PostgreSQL's autovacuum has it.
 const STALE_ROWS: f64 = 50.0;
@@ -74,6 +74,8 @@ pub struct Statistics {
 #[derive(Default)]
 struct Entry {
     known: Option<Arc<TableStatistics>>,
+    /// Those of the columns when that was read. A column can get another one under the same data id.
+    types: Vec<SqlType>,
     /// The table is known to have no stored statistics that fit.
     is_guess: bool,
     read_micros: i64,
@@ -135,7 +137,12 @@ impl Statistics {
     ) -> Arc<TableStatistics> {
         let (shared, now) = (self.entry(table), ctx.env.clock.wall_micros());
         let is_due = {
-            let entry = shared.lock();
+            let mut entry = shared.lock();
+            if (entry.types.iter().zip(&table.columns))
+                .any(|(then, now)| !now.is_xmin && !then.same_base(&now.sql_type))
+            {
+                (entry.known, entry.types) = (None, Vec::new());
+            }
             let age = now - entry.read_micros;
             entry.known.as_ref().is_none_or(|known| {
                 age > RELOAD_MICROS
@@ -152,6 +159,7 @@ impl Statistics {
                 // An analysis tells whether that is so, and then sees to it.
                 let is_guess = is_guess || outgrown(table, &known).is_some();
                 (entry.known, entry.is_guess) = (Some(Arc::new(known)), is_guess);
+                entry.types = types_of(table);
             }
         }
         let mut entry = shared.lock();
@@ -191,6 +199,11 @@ impl Statistics {
         }
         Arc::clone(tables.entry(table.data_id).or_default())
     }
+}
+
+fn types_of(table: &Table) -> Vec<SqlType> {
+    let stored = table.columns.iter().filter(|it| !it.is_xmin);
+    stored.map(|it| it.sql_type.clone()).collect()
 }
 
 /// The best that can be had at once, and whether it is a guess.
@@ -236,6 +249,7 @@ impl Instance {
         );
         *entry = Entry {
             known: Some(known),
+            types: types_of(table),
             is_guess: false,
             read_micros,
             changes,

@@ -121,10 +121,12 @@ pub(super) async fn read(
     Ok(read_text(shards, table).await?.map(|(rows, columns)| {
         let format = FormatContext::default();
         let columns = columns.iter().zip(&table.columns).map(|(it, column)| {
-            Some(
-                it.as_ref()?
-                    .convert(|text| Datum::parse_text(text, &column.sql_type, &format).ok()),
-            )
+            let mut read = it
+                .as_ref()?
+                .convert(|text| Datum::parse_text(text, &column.sql_type, &format).ok());
+            // The column may have got another collation since.
+            read.histogram.sort_by(Datum::compare);
+            Some(read)
         });
         TableStatistics {
             rows,
