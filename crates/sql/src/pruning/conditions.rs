@@ -40,6 +40,8 @@ struct Values<'a> {
     family: &'a Family,
     params: &'a [Datum],
     ctx: &'a StatementContext,
+    /// Rows also count where a condition is NULL.
+    admits_null: bool,
 }
 
 type Intervals = SmallVec<[Interval; 2]>;
@@ -77,16 +79,19 @@ impl Test {
         }
     }
 
+    /// Where the conditions may be true; with `admits_null`, where they need not be false.
     pub fn regions(
         &self,
         family: &Family,
         params: &[Datum],
         ctx: &StatementContext,
+        admits_null: bool,
     ) -> Vec<Region> {
         let values = Values {
             family,
             params,
             ctx,
+            admits_null,
         };
         let regions = values.regions(self);
         regions.unwrap_or_else(|| vec![everything(family.keys.len())])
@@ -233,7 +238,7 @@ impl Operand {
 impl Values<'_> {
     /// `None`: nothing is known.
     fn regions(&self, test: &Test) -> Option<Vec<Region>> {
-        let (on, intervals) = match test {
+        let (on, mut intervals) = match test {
             Test::All(tests) => {
                 let each = tests.iter().filter_map(|it| self.regions(it));
                 return each.reduce(intersection);
@@ -256,10 +261,15 @@ impl Values<'_> {
                     for element in &array.elements {
                         all.extend(self.compared(on, Comparison::Eq, element.clone())?);
                     }
+                } else if self.admits_null {
+                    return None;
                 }
                 (on, all)
             }
         };
+        if self.admits_null && !matches!(test, Test::Null(..)) {
+            intervals.push(Interval::at(Datum::Null));
+        }
         for (written, defined) in &on.given {
             // Equal values of other types may be told apart.
             let value = self.eval(written)?;
@@ -282,6 +292,9 @@ impl Values<'_> {
     /// The keys for which a comparison holds.
     fn compared(&self, on: &Operand, comparison: Comparison, value: Datum) -> Option<Intervals> {
         use Comparison::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
+        if self.admits_null && value.is_null() {
+            return None;
+        }
         let Key {
             sql_type, padding, ..
         } = &self.family.keys[on.key];

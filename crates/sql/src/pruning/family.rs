@@ -110,14 +110,9 @@ impl Family {
         }
         let (levels, planner) = (Arc::<[Level]>::from(levels), planner.for_definitions());
         let family = |(number, leaves): (usize, Vec<Arc<Table>>)| {
-            let keys = keys.iter().map(|(level, key, sql_type)| {
-                Ok(Key {
-                    value: key_over(&planner, level, key, &leaves[0])?,
-                    padding: matches!(sql_type, SqlType::Char(_))
-                        .then(|| CastUdf::new(SqlType::Text, sql_type.clone(), false)),
-                    sql_type: sql_type.clone(),
-                })
-            });
+            let keys = keys
+                .iter()
+                .map(|(level, key, sql_type)| Key::new(&planner, level, key, sql_type, &leaves[0]));
             let keys = keys.collect::<Result<_>>()?;
             Family::new(table, leaves, keys, Arc::clone(&levels), number)
         };
@@ -127,6 +122,19 @@ impl Family {
     /// No rows, and the right columns.
     pub fn without_leaves(table: &Arc<Table>) -> Result<Arc<Family>> {
         Family::new(table, Vec::new(), Vec::new(), Arc::default(), 0)
+    }
+
+    /// One leaf with the keys of one level above it.
+    pub(super) fn of_leaf(
+        planner: &Planner<'_>,
+        level: &Arc<Table>,
+        leaf: &Arc<Table>,
+    ) -> Result<Arc<Family>> {
+        let keys = level.partitioning.iter().flat_map(|it| &it.keys);
+        let keys = keys.zip(level.partition_key_types());
+        let keys = keys.map(|(key, sql_type)| Key::new(planner, level, key, &sql_type, leaf));
+        let keys = keys.collect::<Result<_>>()?;
+        Family::new(level, vec![Arc::clone(leaf)], keys, Arc::default(), 0)
     }
 
     fn new(
@@ -253,6 +261,23 @@ impl Family {
             Scalar::Column(position) if is_sorted => Some(position),
             _ => None,
         }
+    }
+}
+
+impl Key {
+    fn new(
+        planner: &Planner<'_>,
+        level: &Table,
+        key: &IndexKey,
+        sql_type: &SqlType,
+        over: &Table,
+    ) -> Result<Key> {
+        Ok(Key {
+            value: key_over(planner, level, key, over)?,
+            padding: matches!(sql_type, SqlType::Char(_))
+                .then(|| CastUdf::new(SqlType::Text, sql_type.clone(), false)),
+            sql_type: sql_type.clone(),
+        })
     }
 }
 

@@ -19,16 +19,18 @@ mod regions;
 
 pub use family::Family;
 
-use crate::catalog::descriptor::Table;
-use crate::catalog::partitions::{Edge, edge};
+use crate::catalog::descriptor::{ObjectId, Table};
+use crate::catalog::partitions::{Edge, Strategy, edge};
 use crate::context::StatementContext;
 use crate::direct::Scalar;
+use crate::query::planner::Planner;
 use conditions::Test;
 use regions::Region;
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use types::Datum;
+use types::{Datum, Result};
 
 /// Places in [`Family::leaves`], ascending.
 type Numbers = SmallVec<[usize; 2]>;
@@ -77,7 +79,7 @@ impl Pruning {
     /// Values that need more than `params` count as unknown.
     pub fn select(&self, params: &[Datum], ctx: &StatementContext) -> Selection<'_> {
         Selection {
-            regions: self.test.regions(&self.family, params, ctx),
+            regions: self.test.regions(&self.family, params, ctx, false),
             family: &self.family,
         }
     }
@@ -122,4 +124,28 @@ impl ByValue {
     pub fn data_ids(&self, value: &Datum) -> Arc<[u32]> {
         self.0.get(&edge(value)).cloned().unwrap_or_default()
     }
+}
+
+/// The partitions of `level` that rows of a `leaf` may belong to, if none of the `checks` is false for them. `None`: some may belong
+/// to no partition, or nothing is known.
+pub fn possible_partitions(
+    planner: &Planner<'_>,
+    level: &Arc<Table>,
+    leaf: &Arc<Table>,
+    checks: &[Scalar],
+    ctx: &StatementContext,
+) -> Result<Option<BTreeSet<ObjectId>>> {
+    let Some(bounds) = (level.partitioning.as_ref()).filter(|it| it.strategy != Strategy::Hash)
+    else {
+        return Ok(None);
+    };
+    let (family, mut found) = (Family::of_leaf(planner, level, leaf)?, BTreeSet::new());
+    for region in Test::of_all(&family, checks).regions(&family, &[], ctx, true) {
+        let mut take = |at: usize| found.extend([bounds.partitions[at].1]);
+        let has_others = regions::partitions(bounds, &Vec::from_iter(&region), &mut take);
+        if has_others && bounds.default_partition().is_none() {
+            return Ok(None);
+        }
+    }
+    Ok(Some(found))
 }

@@ -97,12 +97,13 @@ pub(super) fn intersection(a: Vec<Region>, b: Vec<Region>) -> Vec<Region> {
     pairs.filter_map(|(a, b)| both(a, b)).collect()
 }
 
-/// Calls `take` with the place of each partition that may have rows whose `keys` are within these intervals.
+/// Calls `take` with the place of each partition that may have rows whose `keys` are within these intervals. Returns whether
+/// some such keys may be within no range or list.
 pub(super) fn partitions(
     partitioning: &Partitioning,
     keys: &[&Interval],
     take: &mut dyn FnMut(usize),
-) {
+) -> bool {
     let all = partitioning.partitions.len();
     let has_others = match partitioning.strategy {
         Strategy::Range => in_ranges(partitioning, keys, take),
@@ -133,6 +134,7 @@ pub(super) fn partitions(
     if has_others && partitioning.default_partition().is_some() {
         take(all - 1);
     }
+    has_others
 }
 
 /// Returns whether some of the keys are in no range.

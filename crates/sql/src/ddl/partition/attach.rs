@@ -1,11 +1,10 @@
 //! ATTACH PARTITION and DETACH PARTITION.
 
-use super::{bounds, copies, invalid, lock_tree, owned_table, parts};
+use super::{bounds, copies, invalid, lock_tree, owned_table, parts, stray_rows};
 use crate::catalog::descriptor::*;
 use crate::catalog::partitions::Partition;
 use crate::ddl::alter_table::current;
-use crate::ddl::{DdlContext, rows, validation};
-use crate::dml::routing::Place;
+use crate::ddl::{DdlContext, validation};
 use sqlparser::ast::ObjectName;
 use std::sync::Arc;
 use syntax::PartitionBound;
@@ -86,18 +85,9 @@ pub(super) async fn attach(
     });
     d.put_table(table)?;
     let parent = d.put_table(parent)?;
-    if let Some(name) = leaf_with_stray_row(d, oid).await? {
-        let message =
-            format!("partition constraint of relation \"{name}\" is violated by some row");
-        return Err(Error::new(SqlState::CHECK_VIOLATION, message).table(name));
-    }
-    if let Some(default) = default
-        && let Some(name) = leaf_with_stray_row(d, default).await?
-    {
-        let message = format!(
-            "updated partition constraint for default partition \"{name}\" would be violated by some row"
-        );
-        return Err(Error::new(SqlState::CHECK_VIOLATION, message).table(name));
+    stray_rows::refuse_in_attached(d, oid).await?;
+    if let Some(default) = default {
+        stray_rows::refuse_in_default(d, &parent, default, oid).await?;
     }
     copies::inherit(d, &parent, oid, &parts::all(&parent)).await
 }
@@ -225,27 +215,4 @@ pub(in crate::ddl) fn must_have_columns(parent: &Table, table: &Table) -> Result
         )),
         None => Ok(()),
     }
-}
-
-/// The name of a leaf at or below a table with a row that belongs elsewhere.
-async fn leaf_with_stray_row(d: &mut DdlContext<'_>, oid: ObjectId) -> Result<Option<String>> {
-    for table in lock_tree(d, oid).await? {
-        let place = Place::of(
-            &d.analyser.planner_for(d.catalog)?.for_definitions(),
-            &table,
-        )?;
-        let mut rows = rows::Rows::open(d, &table).await?;
-        loop {
-            let page = rows.next(d.statement).await?;
-            if page.is_empty() {
-                break;
-            }
-            for (_, row) in &page {
-                if !place.takes(row, d.statement)? {
-                    return Ok(Some(table.name.clone()));
-                }
-            }
-        }
-    }
-    Ok(None)
 }

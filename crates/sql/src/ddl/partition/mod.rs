@@ -1,6 +1,6 @@
 //! Definitions of partitioned tables ([`crate::catalog::partitions`]).
 //!
-//! - `bounds` reads FOR VALUES; `attach` makes a table a partition, or a table of its own again.
+//! - `bounds` reads FOR VALUES; `attach` makes a table a partition, or a table of its own again; `stray_rows` checks its rows.
 //! - `columns` repeats a change of a column in all partitions.
 //! - `copies` runs after each definition. It gives partitions the indexes, constraints and triggers that their parent has got,
 //!   and takes away those that it has lost. The code for those parts therefore knows nothing of partitions.
@@ -12,6 +12,7 @@ mod bounds;
 mod columns;
 mod copies;
 mod parts;
+mod stray_rows;
 
 pub(super) use attach::{attach_named, detach, forget, must_have_columns};
 pub(super) use columns::{add as add_inherited_column, alter, inherited_column};
