@@ -79,7 +79,7 @@ pub use query::{
 pub use query::{defined_call, with_definitions};
 pub use statement::{
     ChannelStatement, Discard, ExplainFormat, ExplainOptions, Isolation, SetValue, Statement,
-    TransactionModes, changes_rows,
+    TableLockMode, TransactionModes, changes_rows,
 };
 
 use parser::Parser;

@@ -6,7 +6,7 @@ use crate::keywords::Keyword as K;
 use crate::lexer::{Symbol, TokenKind};
 use crate::names::{COLUMNS, FREE, folded};
 use crate::parser::Parser;
-use crate::statement::{Discard, Isolation, SetValue, Statement, TransactionModes};
+use crate::statement::{Discard, Isolation, SetValue, Statement, TableLockMode, TransactionModes};
 use sqlparser::ast::{ObjectName, ObjectNamePart};
 use types::{Error, Result, SqlState};
 
@@ -586,27 +586,29 @@ impl Parser<'_> {
             let name = sqlparser::ast::ObjectName(crate::name_parts(&p.relation()?).to_vec());
             split(&name).ok_or_else(|| p.error_at(first, "syntax error"))
         })?;
-        let mut exclusive = true;
+        let mut mode = TableLockMode::Exclusive;
         if self.eat(K::In) {
-            // Modes that let other writers in only keep definitions away.
             let (access, row) = (self.eat(K::Access), self.eat(K::Row));
-            exclusive = if self.eat(K::Exclusive) {
-                !row
-            } else if access || row {
-                self.expect(K::Share)?;
-                false
+            if self.eat(K::Exclusive) {
+                if row {
+                    mode = TableLockMode::AsWriter;
+                }
             } else {
                 self.expect(K::Share)?;
-                if self.eat_any(&[K::Update, K::Row]).is_some() {
+                if access || row {
+                    mode = TableLockMode::AsWriter;
+                } else if let Some(word) = self.eat_any(&[K::Update, K::Row]) {
                     self.expect(K::Exclusive)?;
+                    if word == K::Update {
+                        mode = TableLockMode::BesideWriters;
+                    }
                 }
-                true
-            };
+            }
             self.expect(K::Mode)?;
         }
         Ok(Statement::LockTable {
             relations,
-            exclusive,
+            mode,
             no_wait: self.eat(K::Nowait),
         })
     }

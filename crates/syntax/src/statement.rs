@@ -128,9 +128,20 @@ pub enum Statement {
     },
     LockTable {
         relations: Vec<(Option<String>, String)>,
-        exclusive: bool,
+        mode: TableLockMode,
         no_wait: bool,
     },
+}
+
+/// The modes of LOCK TABLE, by whom they keep out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TableLockMode {
+    /// Up to ROW EXCLUSIVE: the definitions that wait for writers.
+    AsWriter,
+    /// SHARE UPDATE EXCLUSIVE: all definitions.
+    BesideWriters,
+    /// From SHARE on: writers, too.
+    Exclusive,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -83,6 +83,7 @@ fn locks_several(catalog: &Catalog, table: &Table, change: &TableChange) -> bool
         (TableChange::Attach(..), Some(partitioning)) => (partitioning.default_partition())
             .and_then(|oid| catalog.table(oid))
             .is_some_and(|it| it.partitioning.is_some() || !table.foreign_keys.is_empty()),
+        (TableChange::Known(AlterTableOperation::ValidateConstraint { .. }), Some(_)) => false,
         _ => table.partitioning.is_some() || table.is_inherited(),
     }
 }

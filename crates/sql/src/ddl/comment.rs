@@ -1,7 +1,7 @@
 //! COMMENT ON.
 
 use super::alter_constraint::no_constraint;
-use super::context::{DdlContext, is_built_in_schema, wrong_kind};
+use super::context::{DdlContext, is_built_in_schema, still_named, wrong_kind};
 use super::names::{no_column, object_name, simple_name};
 use super::{built_in, named_type};
 use crate::catalog::Relation;
@@ -149,8 +149,8 @@ pub(super) async fn comment_on_constraint(
     let Relation::Table(table) = d.require(schema.as_deref(), &name)? else {
         return Err(wrong_kind(&name, "a table"));
     };
-    d.owned(table.oid)?;
-    let mut changed = (*d.lock_named_table(&table).await?).clone();
+    let locked = d.lock_beside_writers(d.owned(table.oid)?).await;
+    let mut changed = (*still_named(&table, locked)?).clone();
     let found = constraint_oid(&changed, constraint);
     let oid = found.ok_or_else(|| no_constraint(&changed, constraint, "table"))?;
     let comment = comment.filter(|text| !text.is_empty());

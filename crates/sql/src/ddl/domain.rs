@@ -1,6 +1,6 @@
 //! CREATE, ALTER and DROP DOMAIN. [`crate::catalog::domains`] says what a domain is here.
 //!
-//! A change locks the tables that hold values of the domain. A new constraint is checked on their rows within the transaction.
+//! A change of its constraints locks the tables that hold values of the domain. A new constraint is checked on their rows within the transaction.
 
 use super::composite::{check_size, lock_columns_of, part};
 use super::create_table::default_text;
@@ -125,7 +125,11 @@ pub(super) async fn alter(
             }
         }
     }
-    let columns = lock_columns_of(d, named.oid).await?;
+    let columns = match change {
+        // A row that has got the old default is as good as any.
+        DomainChange::Default(_) => Vec::new(),
+        _ => lock_columns_of(d, named.oid).await?,
+    };
     let only_new = with_domain(d, &draft.named, new.clone());
     draft.put(d)?;
     if new != Domain::default() {

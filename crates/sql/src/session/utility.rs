@@ -220,9 +220,9 @@ impl Session {
             }
             Statement::LockTable {
                 relations,
-                exclusive,
+                mode,
                 no_wait,
-            } => self.run_lock(relations, *exclusive, *no_wait).await?,
+            } => self.run_lock(relations, *mode, *no_wait).await?,
             Statement::Define(definition) => {
                 let tag = Box::pin(self.run_definition(definition)).await;
                 return tag.map(Response::Complete);

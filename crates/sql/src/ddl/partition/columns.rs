@@ -1,8 +1,9 @@
 //! Changes of columns, which a partitioned table and its partitions undergo together.
 
-use super::{key_columns, lock_tree};
+use super::{key_columns, lock_tree, parts};
 use crate::catalog::descriptor::*;
 use crate::catalog::inheritance::Part;
+use crate::ddl::alter_constraint::validate_constraint;
 use crate::ddl::alter_table::current;
 use crate::ddl::names::ident;
 use crate::ddl::{DdlContext, add_column, inheritance, table_change};
@@ -29,6 +30,9 @@ pub(in crate::ddl) async fn alter(
     // These lock the partitions that they concern, and leave the others to their writers.
     if matches!(change, TableChange::Attach(..) | TableChange::Detach { .. }) {
         return table_change::apply(d, table, change).await;
+    }
+    if let TableChange::Known(Operation::ValidateConstraint { name }) = change {
+        return validate(d, table, &ident(name)).await;
     }
     let tree = lock_tree(d, table.oid).await?;
     tree.iter()
@@ -95,6 +99,22 @@ pub(in crate::ddl) async fn alter(
                 table_change::apply(d, &member, change).await?
             }
             _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// VALIDATE CONSTRAINT of a table, and of the copies below it that are not valid yet. Their writers go on.
+async fn validate(d: &mut DdlContext<'_>, table: &Arc<Table>, name: &str) -> Result<()> {
+    validate_constraint(d, table, name).await?;
+    let Some(original) = parts::of(table).find(|it| it.is_not_valid() && it.name() == name) else {
+        return Ok(());
+    };
+    for oid in table.partitions() {
+        let partition = d.lock_beside_writers(oid).await?;
+        let copy = (partition.copy_of(original.oid())).and_then(|it| parts::find(&partition, it));
+        if let Some(copy) = copy.filter(|it| it.is_not_valid()) {
+            Box::pin(validate(d, &partition, copy.name())).await?;
         }
     }
     Ok(())

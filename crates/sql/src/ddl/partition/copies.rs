@@ -10,7 +10,7 @@ use crate::ddl::alter_table::{current, settle};
 use crate::ddl::constraints::{self, Added, Pending};
 use crate::ddl::context::wrong_kind;
 use crate::ddl::names::{choose_constraint_name, choose_relation_name, join_columns, object_name};
-use crate::ddl::{DdlContext, alter_constraint, drop, index};
+use crate::ddl::{DdlContext, alter_constraint, drop, index, treats_rows_alike};
 use sqlparser::ast::ObjectName;
 use std::sync::Arc;
 use types::{Error, Result, SqlState};
@@ -34,7 +34,8 @@ pub(in crate::ddl) async fn follow(
         let is_same = parts::all(&table) == known
             && (&table.checks, &table.foreign_keys, &table.triggers)
                 == (&old.checks, &old.foreign_keys, &old.triggers);
-        if is_same {
+        // VALIDATE CONSTRAINT has seen to the copies itself.
+        if is_same || treats_rows_alike(old, &table) {
             continue;
         }
         let mut wanted = Vec::new();

@@ -5,7 +5,8 @@
 //! - `copies` runs after each definition. It gives partitions the indexes, constraints and triggers that their parent has got,
 //!   and takes away those that it has lost. The code for those parts therefore knows nothing of partitions.
 //!
-//! All of it is done by the statement's transaction, which locks the tables and keeps their writers out, but for the parent of an ATTACH.
+//! All of it is done by the statement's transaction, which locks the tables and keeps their writers out, but for the parent of an ATTACH
+//! and for VALIDATE CONSTRAINT.
 
 mod attach;
 mod bounds;

@@ -39,6 +39,14 @@ impl<'t> Inheritable<'t> {
         self.identity().0
     }
 
+    pub fn is_not_valid(self) -> bool {
+        match self {
+            Inheritable::Check(it) => it.not_valid,
+            Inheritable::ForeignKey(it) => it.not_valid,
+            _ => false,
+        }
+    }
+
     pub fn name(self) -> &'t str {
         self.identity().1
     }

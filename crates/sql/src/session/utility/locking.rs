@@ -5,15 +5,17 @@ use crate::catalog::descriptor::ObjectId;
 use crate::catalog::{Catalog, Relation};
 use crate::session::regions::MAX_RELOCKS;
 use crate::session::{Session, run};
+use crate::table_codec::table_lock_key;
 use std::collections::BTreeSet;
-use txn::kv::WaitPolicy;
+use syntax::TableLockMode;
+use txn::kv::{LockMode, WaitPolicy};
 use types::{Error, Result, SqlState};
 
 impl Session {
     pub(super) async fn run_lock(
         &mut self,
         relations: &[(Option<String>, String)],
-        exclusive: bool,
+        mode: TableLockMode,
         no_wait: bool,
     ) -> Result<&'static str> {
         if !self.counts_as_block() {
@@ -23,6 +25,7 @@ impl Session {
             ));
         }
         self.ensure_active();
+        let exclusive = mode != TableLockMode::AsWriter;
         let needed = Privileges::of(if exclusive { "wdDm" } else { "arwdDm" });
         let policy = match no_wait {
             true => WaitPolicy::NoWait,
@@ -36,9 +39,12 @@ impl Session {
             }
             for _ in 0..MAX_RELOCKS {
                 for table in &tables {
-                    match exclusive {
-                        true => self.lock_out_writers(*table, policy).await?,
-                        false => self.lock_as_writer(*table, policy).await?,
+                    match mode {
+                        TableLockMode::Exclusive => self.lock_out_writers(*table, policy).await?,
+                        TableLockMode::BesideWriters => {
+                            self.lock_beside_writers(*table, policy).await?
+                        }
+                        TableLockMode::AsWriter => self.lock_as_writer(*table, policy).await?,
                     }
                 }
                 // Who was waited for may have given the name to another table, or the table more partitions.
@@ -54,6 +60,13 @@ impl Session {
             return Err(run::changed_too_often());
         }
         Ok("LOCK TABLE")
+    }
+
+    /// As the definitions do that admit writers.
+    async fn lock_beside_writers(&mut self, oid: ObjectId, policy: WaitPolicy) -> Result<()> {
+        let (txn, key) = (&mut self.active_mut()?.txn, table_lock_key(oid));
+        txn.lock(&key, LockMode::NoKeyUpdate, policy).await?;
+        self.catch_up().await
     }
 
     /// What LOCK TABLE locks for a name.
