@@ -30,6 +30,8 @@ fn these_neither_wait_for_writers_nor_keep_them_out() {
         "ALTER TABLE t SET (fillfactor = 70), ALTER a SET STATISTICS 10, CLUSTER ON i",
         "ALTER TABLE t VALIDATE CONSTRAINT c, VALIDATE CONSTRAINT f",
         "ALTER INDEX i RENAME TO j",
+        "COMMENT ON CONSTRAINT c ON t IS 'positive'",
+        "LOCK t, p IN SHARE UPDATE EXCLUSIVE MODE",
         "ALTER TABLE p ATTACH PARTITION p2 FOR VALUES IN (2)",
     ] {
         stage.ok(MIGRATION, &format!("BEGIN; {definition}"));
@@ -215,4 +217,146 @@ fn only_a_valid_check_of_the_column_itself_stands_for_not_null() {
     );
     let set = stage.act(MIGRATION, "ALTER TABLE t ALTER a SET NOT NULL");
     assert!(matches!(set, Some(Err(_))));
+}
+
+#[test]
+fn an_open_writer_gets_the_new_default_of_a_domain() {
+    let mut stage = with_tables();
+    stage.ok(
+        MIGRATION,
+        "CREATE DOMAIN d int DEFAULT 1; ALTER TABLE t ADD b d",
+    );
+    let insert = "INSERT INTO t VALUES (1) RETURNING b";
+    stage.ok(WRITER, "BEGIN");
+    assert_eq!(stage.ok(WRITER, insert), ["1"]);
+    stage.ok(MIGRATION, "ALTER DOMAIN d SET DEFAULT 2");
+    assert_eq!(stage.ok(NEXT_WRITER, insert), ["2"]);
+    assert_eq!(stage.ok(WRITER, insert), ["2"]);
+}
+
+#[test]
+fn a_lock_that_admits_writers_keeps_definitions_out() {
+    let mut stage = with_tables();
+    stage.ok(WRITER, "BEGIN; LOCK p IN SHARE UPDATE EXCLUSIVE MODE");
+    assert!(stage.act(MIGRATION, ATTACH).is_none());
+    stage.ok(WRITER, "COMMIT");
+    stage.wait(MIGRATION).expect(ATTACH);
+}
+
+const REFER: &str = "ALTER TABLE p ADD FOREIGN KEY (a) REFERENCES r";
+
+#[test]
+fn the_partitions_of_all_levels_are_validated_beside_their_writers() {
+    let mut stage = with_tables();
+    let deep = "CREATE TABLE p3 PARTITION OF p FOR VALUES IN (3) PARTITION BY LIST (a);
+         CREATE TABLE deep PARTITION OF p3 DEFAULT; INSERT INTO p VALUES (3)";
+    stage.ok(MIGRATION, &format!("{deep}; {REFER} NOT VALID"));
+    stage.ok(WRITER, &format!("BEGIN; {WRITE}"));
+    let validate = "ALTER TABLE p VALIDATE CONSTRAINT p_a_fkey";
+    assert!(matches!(stage.act(MIGRATION, validate), Some(Err(_))));
+    stage.ok(NEXT_WRITER, "INSERT INTO r VALUES (3)");
+    stage.ok(MIGRATION, &format!("BEGIN; {validate}"));
+    stage.ok(NEXT_WRITER, "INSERT INTO p VALUES (1), (3)");
+    stage.ok(MIGRATION, "COMMIT");
+    let valid = "SELECT count(*) FROM pg_constraint WHERE conname = 'p_a_fkey' AND convalidated";
+    assert_eq!(stage.ok(MIGRATION, valid), ["5"]);
+}
+
+#[test]
+fn a_definition_of_several_tables_gives_way_to_their_writer() {
+    for (definition, first) in [
+        (REFER, "INSERT INTO r VALUES (2)"),
+        ("CREATE INDEX ON p (a)", "INSERT INTO rest VALUES (2)"),
+        ("TRUNCATE p, t", "INSERT INTO t VALUES (1)"),
+    ] {
+        for (migration, writer) in [(MIGRATION, WRITER), (WRITER, MIGRATION)] {
+            let mut stage = with_tables();
+            stage.ok(writer, &format!("BEGIN; {first}"));
+            stage.ok(migration, "BEGIN; INSERT INTO p2 VALUES (7)");
+            assert!(stage.act(migration, definition).is_none());
+            stage.ok(writer, "INSERT INTO p VALUES (2); COMMIT");
+            stage.wait(migration).expect(definition);
+            stage.ok(migration, "COMMIT");
+            assert_eq!(stage.ok(writer, "TABLE p2"), ["7"]);
+        }
+    }
+}
+
+#[test]
+fn a_definition_that_cannot_give_its_table_back_is_the_one_that_fails() {
+    let mut stage = with_tables();
+    stage.ok(WRITER, "BEGIN; INSERT INTO r VALUES (2)");
+    stage.ok(MIGRATION, "BEGIN; ALTER TABLE p ADD b int");
+    assert!(stage.act(MIGRATION, REFER).is_none());
+    stage.ok(WRITER, "INSERT INTO p VALUES (2); COMMIT");
+    assert!(stage.wait(MIGRATION).is_err());
+}
+
+#[tokio::test]
+async fn attach_reads_no_rows_that_constraints_keep_in_their_place() {
+    let world = crate::gateways::World::new().await;
+    let mut client = world.client(0).await;
+    client.ok("SET client_min_messages = debug1").await;
+    let range = ("int", "RANGE", "FROM (10) TO (20)");
+    let list = ("text", "LIST", "IN ('x', 'y', NULL)");
+    let time = ("timestamptz", "RANGE", "FROM (MINVALUE) TO ('2999-01-01')");
+    // Whether the check spares the new partition, and the default one.
+    for ((key, by, bound), check, spared) in [
+        (
+            range,
+            "(a IS NOT NULL AND a >= 10 AND a < 20)",
+            [true, false],
+        ),
+        (
+            range,
+            "(a IS NOT NULL AND a >= 10 AND a < 20) NOT VALID",
+            [false; 2],
+        ),
+        (range, "(a IS NOT NULL AND a BETWEEN 10 AND 20)", [false; 2]),
+        (range, "(a >= 10 AND a < 20)", [false; 2]),
+        (range, "(NOT (a >= 10 AND a < 20))", [false, true]),
+        (list, "(a = ANY ('{x,y}'))", [true, false]),
+        (list, "(a IN ('x', NULL))", [false; 2]),
+        (list, "(a NOT IN ('x', 'y'))", [false; 2]),
+        (time, "(a IS NOT NULL AND a < '2999-01-01')", [true, false]),
+        (time, "(a IS NOT NULL AND a < now())", [false; 2]),
+        (
+            time,
+            "(a IS NOT NULL AND a < date '2999-01-01')",
+            [false; 2],
+        ),
+    ] {
+        let tables = format!(
+            "BEGIN; CREATE TABLE p (a {key}) PARTITION BY {by} (a); CREATE TABLE rest PARTITION OF p DEFAULT;
+             CREATE TABLE part (LIKE p); ALTER TABLE part ADD CHECK {check}; ALTER TABLE rest ADD CHECK {check}"
+        );
+        client.ok(&tables).await;
+        client.session.take_notices();
+        client
+            .ok(&format!(
+                "ALTER TABLE p ATTACH PARTITION part FOR VALUES {bound}"
+            ))
+            .await;
+        let notices = client.session.take_notices();
+        let is_spared = |name| {
+            let end = format!("\"{name}\" is implied by existing constraints");
+            notices.iter().any(|it| it.body.message.ends_with(&end))
+        };
+        assert_eq!(["part", "rest"].map(is_spared), spared, "{check}");
+        client.ok("ROLLBACK").await;
+    }
+    world.end().await;
+}
+
+#[test]
+fn an_index_condition_means_one_instant_after_its_column_has_got_a_time_zone() {
+    let mut stage = with_tables();
+    stage.ok(
+        MIGRATION,
+        "ALTER TABLE t ADD at timestamp; CREATE UNIQUE INDEX ON t (a) WHERE at >= '2024-01-01';
+         INSERT INTO t VALUES (1, '2024-06-01'); ALTER TABLE t ALTER at TYPE timestamptz",
+    );
+    stage.ok(WRITER, "SET TIME ZONE 'America/Lima'");
+    let twin = stage.act(WRITER, "INSERT INTO t VALUES (1, '2024-01-01 01:00+00')");
+    assert!(matches!(twin, Some(Err(_))));
 }
