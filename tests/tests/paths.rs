@@ -10,11 +10,16 @@ const SEEDS: u64 = 60;
 /// Of each prepared statement: a plan that was kept must not outlive what it assumes.
 const EXECUTIONS: usize = 3;
 
-const LAYOUTS: [&str; 2] = [
-    "",
-    "PARTITION BY RANGE (id);
-     CREATE TABLE low PARTITION OF t FOR VALUES FROM (0) TO (50);
-     CREATE TABLE high PARTITION OF t DEFAULT",
+/// Each with the locale of its database.
+const LAYOUTS: [(&str, &str); 3] = [
+    ("", "C"),
+    (
+        "PARTITION BY RANGE (id);
+         CREATE TABLE low PARTITION OF t FOR VALUES FROM (0) TO (50);
+         CREATE TABLE high PARTITION OF t DEFAULT",
+        "C",
+    ),
+    ("; CREATE INDEX ON t (name varchar_pattern_ops)", "en_US"),
 ];
 
 /// The times lie around Berlin's changes of the clocks.
@@ -41,6 +46,8 @@ const TERMS: &[&str] = &[
     "[at|at|day] [<|<=|=|>|>=] [$3|$3|$3::timestamp]",
     "[at|day] BETWEEN $3 AND $3 + interval '#0 minutes'",
     "(at, id) [<|>] ($3, #0)",
+    "[name|name|lower(name)] [<|>=|=|~<~] ['n#'|'N#'|concat('N', $1)]",
+    "[(name, id) > ('N#', $1)|code < 'C#'|name BETWEEN 'n_' AND 'N#']",
     "code = ('c' || $1)::varchar",
     "[starts_with(name, 'n_')|starts_with(name, concat('n', $1))|name LIKE 'n!%%' ESCAPE '!'|name LIKE 'n_#' ESCAPE '']",
     "[|NOT] EXISTS (SELECT FROM (VALUES (1), (#)) v (x) WHERE x = a)",
@@ -56,7 +63,7 @@ const SHAPES: &[&str] = &[
 
 const ORDERS: &[&str] = &[
     "[id|a, id|at, id|a DESC, id DESC|b DESC NULLS LAST, a, id]",
-    "[lower(name), id|lower(name) DESC, id DESC|CASE WHEN $1 > 2 THEN a END, coalesce($2, b), id]",
+    "[name, id|name DESC, id DESC|lower(name), id|lower(name) DESC, id DESC|CASE WHEN $1 > 2 THEN a END, coalesce($2, b), id]",
 ];
 
 const ARGUMENTS: &str = "[#|#|NULL], [#|#|NULL], ['2024-03-31 00:#0Z'|'2024-03-31 01:#0Z'|'2024-10-27 00:#0Z'|'2024-10-27 01:#0Z'|\
@@ -66,7 +73,7 @@ const ARGUMENTS: &str = "[#|#|NULL], [#|#|NULL], ['2024-03-31 00:#0Z'|'2024-03-3
 const STATEMENTS: &[&str] = &[
     "SELECT id FROM t WHERE _ ORDER BY ~ [|LIMIT #]",
     "SELECT id FROM t WHERE _ ORDER BY ~ [|LIMIT 1|LIMIT # OFFSET 1] FOR UPDATE [|SKIP LOCKED]",
-    "SELECT min([a|b]), max([id|at|b]) FROM t WHERE _",
+    "SELECT min([a|b|name]), max([id|at|b|name]) FROM t WHERE _",
     "UPDATE t SET a = b, b = a WHERE _ RETURNING id, a",
     "DELETE FROM t WHERE [_|ctid IN (SELECT ctid FROM t WHERE _ ORDER BY id LIMIT #)] RETURNING id",
 ];
@@ -74,13 +81,8 @@ const STATEMENTS: &[&str] = &[
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn indexes_change_no_answer() {
     let seeds = std::env::var("SEEDS").map_or(SEEDS, |seeds| seeds.parse().expect("a number"));
-    for (number, layout) in (0..).zip(LAYOUTS) {
-        let store = node::testing::memory_store().expect("an empty store");
-        let options = InstanceOptions::default();
-        let coordinator = store.coordinator(options.transaction_limits());
-        let instance = Instance::open(coordinator, node::testing::real_env(), options).await;
-        let instance = instance.expect("a new catalog");
-        let mut client = Client::new(&instance, "phantom").await.expect("a session");
+    for (number, (layout, locale)) in (0..).zip(LAYOUTS) {
+        let (_store, mut client) = database(locale).await;
         let columns = "id int PRIMARY KEY, a int, b int, code char(4), name varchar(9), at timestamp, day date";
         client
             .ok(&format!("CREATE TABLE t ({columns}) {layout}"))
@@ -94,6 +96,50 @@ async fn indexes_change_no_answer() {
     }
 }
 
+#[tokio::test]
+async fn keys_have_the_order_of_the_locale() {
+    const TABLE: &str = r#"CREATE TABLE t (id text PRIMARY KEY, name varchar(40), code char(32), path text COLLATE "C", n int);
+        INSERT INTO t SELECT m, m, m, m, g FROM generate_series(1, 2000) g, md5(g::text) m;
+        CREATE INDEX ON t (name); CREATE INDEX ON t (id text_pattern_ops); CREATE INDEX ON t (code); CREATE INDEX ON t (path);
+        CREATE INDEX ON t (upper(name)); ANALYZE t"#;
+    let (_store, mut client) = database("en_US").await;
+    client.ok(TABLE).await;
+    let mut slow = Vec::new();
+    for statement in [
+        "SELECT n FROM t WHERE name = 'a'",
+        "SELECT n FROM t WHERE id > 'A' ORDER BY id LIMIT 5",
+        "SELECT n FROM t WHERE (name, id) > ('F', 'a') ORDER BY name, id LIMIT 5",
+        "SELECT n FROM t WHERE code BETWEEN 'A0' AND 'A1' ORDER BY code",
+        "SELECT n FROM t WHERE upper(name) < 'a' ORDER BY upper(name) DESC LIMIT 5",
+        "SELECT a.n FROM t a JOIN t b ON b.id = a.name WHERE a.name > 'A' ORDER BY a.name LIMIT 5",
+        "SELECT n FROM t WHERE id = (SELECT max(name) FROM t)",
+        "SELECT n FROM t WHERE id LIKE 'ab%'",
+        "SELECT n FROM t WHERE path LIKE 'ab%'",
+        "DELETE FROM t WHERE name BETWEEN 'A0' AND 'A1'",
+    ] {
+        let plan = client.ok(&format!("EXPLAIN {statement}")).await.join("\n");
+        if !plan.contains("Index Cond") && !statement.contains("LIKE")
+            || plan.contains("Sort")
+            || plan.contains("Seq Scan")
+        {
+            slow.push(format!("{statement}\n{plan}"));
+        }
+    }
+    assert!(slow.is_empty(), "{}", slow.join("\n\n"));
+}
+
+async fn database(locale: &str) -> (std::sync::Arc<node::Store>, Client) {
+    let store = node::testing::memory_store().expect("an empty store");
+    let options = InstanceOptions::default();
+    let coordinator = store.coordinator(options.transaction_limits());
+    let instance = Instance::open(coordinator, node::testing::real_env(), options).await;
+    let instance = instance.expect("a new catalog");
+    let made = crate::slt::with_locale(&instance, locale).await;
+    made.expect("a database");
+    let client = Client::new(&instance, "phantom").await.expect("a session");
+    (store, client)
+}
+
 /// Returns how many executions had rows.
 async fn compare(client: &mut Client, mut dice: Generator) -> u64 {
     let shape = dice.one_of(SHAPES, 0);
@@ -102,10 +148,9 @@ async fn compare(client: &mut Client, mut dice: Generator) -> u64 {
         other => other.into(),
     }));
     let (statement, order) = (dice.one_of(STATEMENTS, 0), dice.one_of(ORDERS, 0));
-    let tried = statement.replace('_', &condition).replace('~', &order);
-    let truth = statement
-        .replace('_', &format!("({condition})::int = 1"))
-        .replace('~', &order);
+    let statement = statement.replace('~', &order);
+    let tried = statement.replace('_', &condition);
+    let truth = statement.replace('_', &format!("({condition})::int = 1"));
     let truth = truth.split(" FOR UPDATE").next().expect("a beginning");
     let types = "(int, int, timestamptz, int[])";
     let prepare = format!(

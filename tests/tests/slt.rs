@@ -1,6 +1,7 @@
 //! Runs `slt/*.slt`, each on a fresh store in memory, through the session that the wire layer uses: once on one shard,
 //! once with the rows of every table, and each of its indexes, in a shard of their own, once with next to no memory for writes, and once
 //! in DataFusion. The second and third take a share of the files ([`sim::share_of`]); `SLT=name` runs one file in all four.
+//! `SLT_LOCALE=en_US` gives the database that locale: then only answers in the order of texts, and plans of LIKE, should differ.
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -92,6 +93,20 @@ impl AsyncDB for Client {
     fn error_sql_state(error: &Error) -> Option<String> {
         Some(error.state.as_str().to_string())
     }
+}
+
+/// Replaces the database `phantom`, which must have no sessions.
+pub async fn with_locale(instance: &Arc<Instance>, locale: &str) -> Result<(), Error> {
+    let parameters = StartupParams {
+        user: "phantom".into(),
+        database: "template1".into(),
+        ..StartupParams::default()
+    };
+    let session = instance.connect(parameters).await?;
+    let mut client = Client { session };
+    client.answer("DROP DATABASE phantom").await?;
+    let create = format!("CREATE DATABASE phantom LOCALE '{locale}'");
+    client.answer(&create).await.map(drop)
 }
 
 /// Tables and indexes that get shards of their own: as many as most files make.
@@ -205,6 +220,14 @@ async fn run_file(file: &Path, layout: Layout) -> Result<(), String> {
             .cluster
             .get_or_init(|| Arc::new(crate::locality::Nodes));
     }
+    let own_locale = file
+        .ends_with("database_locale.slt")
+        .then(|| "en_US.UTF-8".into());
+    if let Some(locale) = own_locale.or(std::env::var("SLT_LOCALE").ok()) {
+        with_locale(&instance, &locale)
+            .await
+            .map_err(|error| error.to_string())?;
+    }
     if layout == Layout::ManyShards {
         // Idle shards cost more time than the statements of a file that makes few tables.
         let text = std::fs::read_to_string(file).map_err(|error| error.to_string())?;
@@ -235,9 +258,6 @@ async fn run_file(file: &Path, layout: Layout) -> Result<(), String> {
     match sqllogictest::parse_file::<DefaultColumnType>(file) {
         Ok(records) => {
             for record in records {
-                if matches!(record, sqllogictest::Record::Halt { .. }) {
-                    break;
-                }
                 if let Err(failure) = runner.run_async(record).await {
                     failures.push(failure.to_string());
                 }

@@ -47,19 +47,20 @@ mod over_the_wire {
     use std::path::Path;
 
     use anyhow::{Context, Result, ensure};
-    use sqllogictest::{AsyncDB, DBOutput, DefaultColumnType, Record, Runner};
+    use sqllogictest::{AsyncDB, DBOutput, DefaultColumnType, Runner};
     use tokio_postgres::{Error, SimpleQueryMessage};
 
     use super::Args;
     use crate::peer::{Peer, Session, Target, connect, sqlstate, try_connect, workspace_folder};
 
-    /// Files about what PostgreSQL does not have: pg_cron, table options for shards, and PhantomDB's plans.
-    const OWN_FILES: [&str; 6] = [
+    /// Files about what PostgreSQL does not have: pg_cron, table options for shards, and PhantomDB's plans. And one that would change its whole server.
+    const OWN_FILES: [&str; 7] = [
         "as_of",
         "cron",
         "large_tables",
         "plans",
         "sharding",
+        "system_settings",
         "table_locality",
     ];
     /// They count on the first ids of sagas, which a new database does not bring back.
@@ -120,7 +121,13 @@ mod over_the_wire {
         admin
             .batch_execute("DROP DATABASE IF EXISTS phantom WITH (FORCE)")
             .await?;
-        admin.batch_execute("CREATE DATABASE phantom").await?;
+        let locale = match file.ends_with("database_locale.slt") {
+            true => "TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'en-US'",
+            false => "",
+        };
+        admin
+            .batch_execute(&format!("CREATE DATABASE phantom {locale}"))
+            .await?;
         let dsn = format!("{address}/phantom");
         let mut runner = Runner::new(|| {
             let dsn = dsn.clone();
@@ -135,9 +142,6 @@ mod over_the_wire {
         }
         let mut failures = Vec::new();
         for record in sqllogictest::parse_file::<DefaultColumnType>(file)? {
-            if matches!(record, Record::Halt { .. }) {
-                break;
-            }
             if let Err(failure) = runner.run_async(record).await {
                 failures.push(failure.to_string());
             }

@@ -22,16 +22,21 @@
 
 mod buckets;
 mod entries;
+mod key_columns;
 mod lock_names;
 mod regional_locks;
 mod regions;
 
 use crate::catalog::descriptor::{
-    Index, IndexColumn, IndexKey, IndexKind, ObjectId, PRIMARY_INDEX_ID, Table,
+    Index, IndexColumn, IndexKind, ObjectId, PRIMARY_INDEX_ID, Table,
 };
+use crate::catalog::locale::TextOrder;
 use buckets::{Buckets, Prefix};
 use bytes::Bytes;
 pub use entries::Entries;
+pub use key_columns::KeyColumn;
+pub(crate) use key_columns::key_column;
+use key_columns::{index_column, stored_column};
 pub use lock_names::{Locked, index_of_key, key_values, lock_name, may_read_keys, row_lock_error};
 pub use regional_locks::{LockOut, writer_lock_key};
 pub use regions::Places;
@@ -42,7 +47,7 @@ use txn::kv::{Key, Span};
 use types::packed::Value;
 use types::packed::xid::Xid;
 use types::row::{MAX_ROW_BYTES, RowLayout, RowView, put_writer};
-use types::{Datum, Error, FormatContext, Result, Row, SqlType, key};
+use types::{Datum, FormatContext, Result, Row, SqlType, key};
 
 /// Room for a key of a few columns, in bytes.
 const KEY_CAPACITY: usize = 32;
@@ -102,30 +107,6 @@ pub enum Access {
     Secondary(usize),
 }
 
-/// One column of a key as the codec needs it.
-#[derive(Clone, Debug)]
-pub struct KeyColumn {
-    /// Column position; `None` for an expression.
-    pub column: Option<usize>,
-    pub sql_type: SqlType,
-    pub descending: bool,
-    pub nulls_first: bool,
-}
-
-impl KeyColumn {
-    pub(crate) fn encode(&self, out: &mut Vec<u8>, datum: &Datum) {
-        if let (SqlType::Char(_), Datum::Text(text)) = (&self.sql_type, datum) {
-            let bare = text.trim_end_matches(' ');
-            if bare.len() != text.len() {
-                let bare = Datum::Text(bare.into());
-                key::encode(out, &bare, self.descending, self.nulls_first);
-                return;
-            }
-        }
-        key::encode(out, datum, self.descending, self.nulls_first);
-    }
-}
-
 /// What a table's keys and rows look like, prepared once for each version of its descriptor.
 #[derive(Debug)]
 pub struct TableCodec {
@@ -167,22 +148,6 @@ impl TableCodec {
                 .collect::<Result<_>>()?,
             None => Vec::new(),
         };
-        let index_column = |column: &IndexColumn| -> Result<KeyColumn> {
-            let base = match &column.key {
-                IndexKey::Column(position) => key_column(&table, *position)?,
-                IndexKey::Expression(_, sql_type) => KeyColumn {
-                    column: None,
-                    sql_type: sql_type.clone(),
-                    descending: false,
-                    nulls_first: false,
-                },
-            };
-            Ok(KeyColumn {
-                descending: column.descending,
-                nulls_first: column.nulls_first,
-                ..base
-            })
-        };
         let secondary = table
             .indexes
             .iter()
@@ -190,7 +155,7 @@ impl TableCodec {
                 let included = index
                     .stored_includes()
                     .iter()
-                    .map(|at| key_column(&table, *at));
+                    .map(|at| stored_column(&table, *at, TextOrder::default()));
                 let is_sorted = |column: &&IndexColumn| {
                     index.kind != IndexKind::Extents
                         || !crate::overlap::has_extent(column.sql_type(&table))
@@ -199,7 +164,8 @@ impl TableCodec {
                     .columns
                     .iter()
                     .take_while(is_sorted)
-                    .map(index_column)
+                    .enumerate()
+                    .map(|(at, it)| index_column(&table, it, index.text_order(at, &table)))
                     .chain(included)
                     .collect()
             })
@@ -628,21 +594,6 @@ impl TableCodec {
             }
         }
     }
-}
-
-fn key_column(table: &Table, position: usize) -> Result<KeyColumn> {
-    let column = table.columns.get(position).ok_or_else(|| {
-        Error::internal(format!(
-            "key column {position} of table {} is not there",
-            table.oid
-        ))
-    })?;
-    Ok(KeyColumn {
-        column: Some(position),
-        sql_type: column.sql_type.clone(),
-        descending: false,
-        nulls_first: false,
-    })
 }
 
 /// An index entry's key.

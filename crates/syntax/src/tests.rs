@@ -234,7 +234,7 @@ fn a_long_chain_of_or_is_a_low_tree_that_is_printed_as_it_was_written() {
 fn clauses_that_the_tree_lacks_are_told_once() {
     let told = |sql| {
         Vec::from_iter(
-            crate::unkept_clauses(sql)
+            crate::unkept_clauses(sql, true)
                 .iter()
                 .map(|it| it.message.clone()),
         )
@@ -271,8 +271,8 @@ fn clauses_that_the_tree_lacks_are_told_once() {
         ("CREATE UNLOGGED SEQUENCE s", "UNLOGGED of a sequence"),
         ("ALTER SEQUENCE s SET UNLOGGED", "UNLOGGED of a sequence"),
         (
-            "CREATE DATABASE d LOCALE 'de_DE.utf8' IS_TEMPLATE false",
-            "LOCALE of a database",
+            "CREATE DATABASE d OID 20000 IS_TEMPLATE false",
+            "OID of a database",
         ),
         (
             "CREATE TYPE r AS RANGE (subtype = float8)",

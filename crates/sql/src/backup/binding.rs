@@ -233,6 +233,14 @@ impl Binding {
                 message,
             ));
         }
+        if first.text_order != database.locale.order {
+            let state = SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE;
+            return Err(unfit(
+                "the locale of its database",
+                state,
+                "is another one here",
+            ));
+        }
         self.find(first.database, into);
         let own = BTreeSet::from_iter(descriptors.iter().map(descriptor_oid));
         let mut outside = names(there, first.database);

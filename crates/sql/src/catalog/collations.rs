@@ -5,6 +5,7 @@
 
 use super::Catalog;
 use super::descriptor::{ObjectId, PG_CATALOG_OID};
+use super::locale::TextOrder;
 use super::store::BOOTSTRAP_ROLE_OID;
 use crate::ddl::quote_ident;
 use crate::query::names::object_name;
@@ -17,7 +18,7 @@ use types::{Error, Result, SqlState, SqlType};
 
 pub const DEFAULT_COLLATION: ObjectId = 100;
 /// That of the type `name`.
-const C_COLLATION: ObjectId = 950;
+pub const C_COLLATION: ObjectId = 950;
 /// That of the first locale. Each has three.
 const FIRST_LOCALE_OID: ObjectId = 9000;
 
@@ -88,11 +89,13 @@ impl NamedCollation {
         self.oid < super::descriptor::FIRST_USER_OBJECT_ID
     }
 
-    /// What types have of it; `None` for the built-in ones that order bytes.
-    pub fn order(&self) -> Result<Option<&'static Collation>> {
+    /// What types have of it; `None` for the built-in ones that order as `plain` texts do.
+    pub fn order(&self, plain: TextOrder) -> Result<Option<&'static Collation>> {
         let base = self.locale.split('.').next().unwrap_or_default();
         let tag = match self.provider != Provider::Icu && matches!(base, "C" | "POSIX") {
-            true if self.is_built_in() => return Ok(None),
+            true if self.oid == DEFAULT_COLLATION || self.is_built_in() && plain.is_bytes() => {
+                return Ok(None);
+            }
             true => "C".to_string(),
             false => language_tag(&self.locale)?,
         };
@@ -100,8 +103,17 @@ impl NamedCollation {
     }
 
     /// The type with this collation; 42804 if it can have none.
-    pub fn applied_to(&self, sql_type: &SqlType) -> Result<SqlType> {
-        let order = self.order()?;
+    pub fn applied_to(&self, sql_type: &SqlType, plain: TextOrder) -> Result<SqlType> {
+        if *sql_type == SqlType::Name && self.oid == DEFAULT_COLLATION && !plain.is_bytes() {
+            return Ok(SqlType::Text);
+        }
+        // These order bytes in any database.
+        let has_bytes = !sql_type.is_collatable() || *sql_type == SqlType::Name;
+        let order = self.order(if has_bytes {
+            TextOrder::default()
+        } else {
+            plain
+        })?;
         match types::packed::citext::CITEXT.is(sql_type.without_array()) {
             true if order.is_some() => {
                 Err(Error::unsupported("a collation other than C for citext"))

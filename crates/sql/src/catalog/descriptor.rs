@@ -6,6 +6,7 @@
 
 use super::domains::{Domain, DomainUse};
 use super::inheritance::Inheritance;
+use super::locale::{Locale, TextOrder};
 use super::locality::{Regions, TableLocality};
 use super::partitions::{Partition, Partitioning};
 use super::routines::{Routine, Trigger};
@@ -117,6 +118,8 @@ pub struct Database {
     pub connection_limit: Option<i32>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub refuses_connections: bool,
+    #[serde(default, skip_serializing_if = "Locale::is_default")]
+    pub locale: Locale,
 }
 
 impl Database {
@@ -160,6 +163,9 @@ pub struct Table {
     /// Foreign keys of which this table is the referencing side.
     pub foreign_keys: Vec<ForeignKey>,
     pub next_index_id: u16,
+    /// That of its database: of plain texts in its keys and bounds.
+    #[serde(default, skip_serializing_if = "TextOrder::is_bytes")]
+    pub text_order: TextOrder,
     /// Of a restored table: hidden row ids below this may be those that another cluster has given to its rows.
     #[serde(default)]
     pub first_row_id: i64,
@@ -329,6 +335,19 @@ impl Index {
         matches!(self.kind, IndexKind::Ordered | IndexKind::Covering)
     }
 
+    /// That of plain texts in its nth column. Only a B-tree follows the locale, unless its class is one for patterns.
+    pub fn text_order(&self, column: usize, table: &Table) -> TextOrder {
+        let class = self.tuning.classes.get(&column);
+        let has_bytes = self.method != "btree"
+            || self.tuning.exclusion.is_some()
+            || class.is_some_and(|it| it.ends_with("_pattern_ops"));
+        if has_bytes {
+            TextOrder::default()
+        } else {
+            table.text_order
+        }
+    }
+
     /// The texts of its predicate and of its keys that are no columns.
     pub fn expressions_mut(&mut self) -> impl Iterator<Item = &mut String> {
         let keys = self.columns.iter_mut().filter_map(|it| match &mut it.key {
@@ -364,7 +383,7 @@ pub enum IndexKind {
     Vector(crate::vectors::VectorIndex),
 }
 
-/// What is kept and shown of an index, and does not change its entries.
+/// What is kept and shown of an index, and does not change its entries but by [`Index::text_order`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct IndexTuning {
     /// Operator classes other than the default ones, as SQL, by the place of their column in the index.

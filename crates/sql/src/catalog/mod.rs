@@ -16,6 +16,7 @@ pub mod id_map;
 pub mod ids;
 pub mod inheritance;
 pub mod lesser;
+pub mod locale;
 pub mod locality;
 mod lookups;
 pub(crate) mod named_types;

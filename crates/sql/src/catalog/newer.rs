@@ -59,6 +59,9 @@ impl Descriptor {
             {
                 Some("a row filter, column list or comment of a publication")
             }
+            Descriptor::Database(database) if !database.locale.order.is_bytes() => {
+                Some("the locale of a language")
+            }
             Descriptor::Database(database)
                 if (database.extensions.installed.iter()).any(|it| !it.members.is_empty()) =>
             {

@@ -180,12 +180,16 @@ impl Table {
         all.map(|(_, oid)| *oid)
     }
 
-    /// The types of its partition keys.
+    /// The types of its partition keys as bounds have them: `text` and `varchar` with the order of its locale.
     pub fn partition_key_types(&self) -> Vec<SqlType> {
         let keys = self.partitioning.iter().flat_map(|it| &it.keys);
         keys.map(|key| match key {
             IndexKey::Column(position) => self.columns[*position].sql_type.clone(),
             IndexKey::Expression(_, sql_type) => sql_type.clone(),
+        })
+        .map(|it| match it {
+            SqlType::Char(_) => it,
+            _ => self.text_order.key_type(&it),
         })
         .collect()
     }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use sharding::strategy::{Consistent, Directory, Hash};
 use sharding::{ShardingStrategy, TableRule};
-use types::{Datum, Error, FormatContext, Result, SqlState, SqlType, key};
+use types::{Datum, Error, FormatContext, Result, SqlState, key};
 
 /// See the module.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -146,16 +146,10 @@ impl Table {
 
     /// A column's value as it stands in a key.
     fn key_value(&self, position: usize, text: &str) -> Result<Vec<u8>> {
-        let column = self
-            .columns
-            .get(position)
-            .ok_or_else(|| Error::internal("a shard column is not in its table"))?;
-        let mut value = Datum::parse_text(text, &column.sql_type, &FormatContext::default())?;
-        if let (SqlType::Char(_), Datum::Text(text)) = (&column.sql_type, &value) {
-            value = Datum::Text(text.trim_end_matches(' ').into());
-        }
+        let column = crate::table_codec::key_column(self, position)?;
+        let value = Datum::parse_text(text, &column.sql_type, &FormatContext::default())?;
         let mut out = Vec::new();
-        key::encode(&mut out, &value, false, false);
+        column.encode(&mut out, &value);
         Ok(out)
     }
 

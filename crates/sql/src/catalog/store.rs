@@ -456,6 +456,7 @@ fn built_in() -> Vec<Descriptor> {
             regions: Default::default(),
             connection_limit: None,
             refuses_connections: false,
+            locale: Default::default(),
         })
     };
     let public = |oid, database| {

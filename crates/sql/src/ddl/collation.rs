@@ -80,7 +80,7 @@ pub(super) fn of_column(
     options: &[ColumnOptionDef],
 ) -> Result<SqlType> {
     match among(options)? {
-        Some(name) => resolve(d, name)?.applied_to(&sql_type),
+        Some(name) => resolve(d, name)?.applied_to(&sql_type, d.catalog.text_order(d.database)),
         None => Ok(sql_type),
     }
 }
@@ -100,7 +100,9 @@ pub(super) fn among(options: &[ColumnOptionDef]) -> Result<Option<&ObjectName>> 
 /// Its object id, unless it is the default or the column's type keeps it.
 pub(super) fn only_written(d: &DdlContext<'_>, name: &ObjectName) -> Result<Option<ObjectId>> {
     let own = resolve(d, name)?;
-    Ok(Some(own.oid).filter(|oid| *oid != DEFAULT_COLLATION && matches!(own.order(), Ok(None))))
+    Ok(Some(own.oid).filter(|oid| {
+        *oid != DEFAULT_COLLATION && matches!(own.order(d.catalog.text_order(d.database)), Ok(None))
+    }))
 }
 
 async fn create(
@@ -142,7 +144,7 @@ async fn create(
         is_deterministic,
         comment: None,
     };
-    own.order()?;
+    own.order(d.catalog.text_order(d.database))?;
     put(d, own).await
 }
 

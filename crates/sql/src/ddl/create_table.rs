@@ -195,6 +195,7 @@ async fn begin(d: &mut DdlContext<'_>, create: &ast::CreateTable) -> Result<Opti
         columns: Vec::with_capacity(create.columns.len()),
         next_index_id: FIRST_INDEX_ID,
         options,
+        text_order: d.catalog.text_order(d.database),
         unlogged: create.transient,
         on_commit: super::temporary::on_commit(create, &schema)?,
         ..Table::default()

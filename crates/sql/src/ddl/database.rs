@@ -30,7 +30,24 @@ pub(super) async fn create(
     if d.name_is_taken(NameKind::Database, 0, &name).await? {
         return Err(store::name_taken(NameKind::Database, &name));
     }
+    let inherited = template
+        .as_ref()
+        .map(|it| it.locale.clone())
+        .unwrap_or_default();
+    let locale = super::locale::of(&options.locale, &inherited)?;
+    // PostgreSQL asks for `template0`. But scripts are written for a `template1` that has the server's locale.
+    let has_tables = |it: &Database| d.catalog.tables(it.oid).next().is_some();
+    if locale.order != inherited.order && template.as_ref().is_some_and(has_tables) {
+        let [new, old] = [&locale, &inherited].map(|it| it.icu.as_ref().unwrap_or(&it.collate));
+        let message = format!(
+            "new collation ({new}) is incompatible with the collation of the template database ({old})"
+        );
+        return Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message).hint(
+            "Use the same collation as in the template database, or use template0 as template.",
+        ));
+    }
     let mut made = Database {
+        locale,
         name,
         owner,
         ..Database::default()
@@ -95,6 +112,7 @@ fn is_untouched(catalog: &Catalog, template: &Database) -> bool {
     let public = catalog.schema_by_name(template.oid, "public");
     let mut default_acls = catalog.roles().flat_map(|role| &role.default_acls);
     [TEMPLATE0_OID, TEMPLATE1_OID].contains(&template.oid)
+        && template.locale.is_default()
         && backup::is_empty(catalog, template)
         && public.is_some_and(|it| it.owner == DATABASE_OWNER && it.grants == public_grants())
         && default_acls.all(|it| it.database != template.oid)
@@ -140,6 +158,7 @@ async fn copy(d: &mut DdlContext<'_>, made: Database, template: &Database) -> Re
             (copy.name, copy.owner, copy.grants) = (made.name, made.owner, made.grants);
             (copy.comment, copy.connection_limit) = (made.comment, made.connection_limit);
             (copy.template, copy.refuses_connections) = (made.template, made.refuses_connections);
+            copy.locale = made.locale;
         }
         for (key, oid, _) in backup::claims(&descriptor) {
             store::write_name(d.txn, key, oid)?;

@@ -283,7 +283,9 @@ fn with_collation(
         .analyser
         .expression(d.catalog, Some(table), key, None)?
         .sql_type;
-    let differs = super::collation::resolve(d, name)?.applied_to(&own)? != own;
+    let differs = super::collation::resolve(d, name)?
+        .applied_to(&own, d.catalog.text_order(d.database))?
+        != own;
     let expr = Box::new(match key {
         Expr::Identifier(_) | Expr::Function(_) => key.clone(),
         other => Expr::Nested(Box::new(other.clone())),

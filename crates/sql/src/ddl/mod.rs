@@ -63,6 +63,7 @@ mod kept_expression;
 mod large_objects;
 mod lesser;
 mod like;
+mod locale;
 mod locality;
 mod lock_order;
 pub(crate) mod materialized;

@@ -197,7 +197,8 @@ async fn redefine(
     } = wanted;
     let mut sql_type = column_type(d, &old.name, data_type).await?;
     if let Some(name) = collation {
-        sql_type = super::collation::resolve(d, name)?.applied_to(&sql_type)?;
+        sql_type = super::collation::resolve(d, name)?
+            .applied_to(&sql_type, d.catalog.text_order(d.database))?;
     }
     if old.generated.is_some() && using.is_some() {
         return Err(Error::new(

@@ -11,6 +11,7 @@ use super::cursor::{Cursor, Target};
 use super::derived::Definitions;
 use super::partitions::{Leaves, Partitions};
 use super::scalar::Scalar;
+use crate::catalog::locale::TextOrder;
 use crate::context::StatementContext;
 use crate::inverted::Lookup;
 use crate::overlap::{Probe, Walk};
@@ -92,6 +93,7 @@ pub struct OrderColumn {
     pub column: usize,
     pub ascending: bool,
     pub nulls_first: bool,
+    pub texts: TextOrder,
 }
 
 pub fn conjuncts(condition: &Scalar) -> &[Scalar] {
@@ -419,10 +421,9 @@ impl AccessPath {
                         wanted.push(value);
                     }
                 }
-                wanted.sort_by(|a, b| a.compare_typed(b, &column.sql_type));
-                wanted.dedup_by(|a, b| {
-                    a.compare_typed(b, &column.sql_type) == std::cmp::Ordering::Equal
-                });
+                let (texts, sql_type) = (column.text_order(), column.sql_type.uncollated());
+                wanted.sort_by(|a, b| texts.compare(a, b, &sql_type));
+                wanted.dedup_by(|a, b| a.compare_typed(b, &sql_type).is_eq());
                 if self.reverse {
                     wanted.reverse();
                 }

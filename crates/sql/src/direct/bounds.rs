@@ -2,6 +2,7 @@
 
 use super::access::KeyBound;
 use super::scalar::Scalar;
+use crate::catalog::locale::in_key_type;
 use crate::context::StatementContext;
 use crate::table_codec::KeyColumn;
 use std::ops::Bound;
@@ -106,6 +107,7 @@ pub(super) fn tighter(
     else {
         return if matches!(a, Bound::Unbounded) { b } else { a };
     };
+    let [left, right] = [&left, &right].map(|it| in_key_type(it, &column.sql_type));
     let ordering = left.compare_typed(&right, &column.sql_type);
     let ordering = if is_lower {
         ordering

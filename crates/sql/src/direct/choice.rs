@@ -4,6 +4,7 @@ use super::access::{KeyBound, List, Locator, OrderColumn};
 use super::implication::{FALSE, TRUE};
 use super::scalar::{Scalar, Truth};
 use super::sets::alternatives;
+use crate::catalog::locale::TextOrder;
 use crate::functions::comparison::Comparison;
 use crate::query::casts::CastUdf;
 use crate::query::comparisons::BESIDE_CHAR;
@@ -90,7 +91,10 @@ pub(crate) fn matching(
     }
     let (mut lower, mut upper) = (Vec::new(), Vec::new());
     if let Some(key) = columns.get(equal.len()) {
-        let column = key.column.unwrap_or(FIRST_EXPRESSION + equal.len());
+        let column = (
+            key.column.unwrap_or(FIRST_EXPRESSION + equal.len()),
+            key.text_order(),
+        );
         for (number, term) in terms.iter().enumerate() {
             if let Scalar::Between {
                 negated: false,
@@ -99,7 +103,7 @@ pub(crate) fn matching(
                 high,
                 ..
             } = term
-                && plain_column(operand) == Some(column)
+                && ordered_column(operand) == Some(column)
                 && is_bound_value(low)
                 && is_bound_value(high)
             {
@@ -193,7 +197,9 @@ pub(super) fn order_of(
                 Access::Secondary(_) => None,
             };
         };
-        if key.column.unwrap_or(FIRST_EXPRESSION + at) != wanted.column {
+        if key.column.unwrap_or(FIRST_EXPRESSION + at) != wanted.column
+            || key.text_order() != wanted.texts
+        {
             return None;
         }
         let backwards = wanted.ascending == key.descending;
@@ -225,6 +231,12 @@ pub(crate) fn plain_column(scalar: &Scalar) -> Option<usize> {
         } if function.name == BESIDE_CHAR => plain_column(arguments.first()?),
         _ => None,
     }
+}
+
+/// The same within a cast that gives texts an order.
+pub(crate) fn ordered_column(scalar: &Scalar) -> Option<(usize, TextOrder)> {
+    let (value, texts) = scalar.ordered_value();
+    Some((plain_column(value)?, texts))
 }
 
 /// Whether a cast keeps the identity and the order of values.
@@ -279,9 +291,13 @@ pub(super) fn truth_test(term: &Scalar) -> Option<(&Scalar, bool)> {
 }
 
 /// `column comparison value`, however it was written.
-fn comparison_on(term: &Scalar) -> Option<(usize, Comparison, &Scalar)> {
+fn comparison_on(term: &Scalar) -> Option<((usize, TextOrder), Comparison, &Scalar)> {
     if let Some((Scalar::Column(column), value)) = truth_test(term) {
-        return Some((*column, Comparison::Eq, if value { &TRUE } else { &FALSE }));
+        return Some((
+            (*column, TextOrder::default()),
+            Comparison::Eq,
+            if value { &TRUE } else { &FALSE },
+        ));
     }
     let Scalar::Compare {
         comparison,
@@ -292,12 +308,12 @@ fn comparison_on(term: &Scalar) -> Option<(usize, Comparison, &Scalar)> {
     else {
         return None;
     };
-    if let Some(column) = plain_column(left)
+    if let Some(column) = ordered_column(left)
         && is_bound_value(right)
     {
         return Some((column, *comparison, right));
     }
-    if let Some(column) = plain_column(right)
+    if let Some(column) = ordered_column(right)
         && is_bound_value(left)
     {
         return Some((column, comparison.flipped(), left));
@@ -313,7 +329,7 @@ pub(crate) fn equality_on(term: &Scalar, column: usize) -> Option<&Scalar> {
             operand,
         } if plain_column(operand) == Some(column) => Some(term),
         _ => match comparison_on(term)? {
-            (on, Comparison::Eq, value) if on == column => Some(value),
+            (on, Comparison::Eq, value) if on == (column, TextOrder::default()) => Some(value),
             _ => None,
         },
     }

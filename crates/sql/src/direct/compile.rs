@@ -130,12 +130,13 @@ impl<'p> Builder<'p> {
                 let mut keys = Vec::with_capacity(sort.expr.len());
                 for key in &sort.expr {
                     let (_, field) = key.expr.to_field(sort.input.schema().as_ref()).ok()?;
-                    keys.push(SortKey {
-                        value: self.scalar(&sort.input, &key.expr)?,
-                        sql_type: sql_type_of(&field),
-                        ascending: key.asc,
-                        nulls_first: key.nulls_first,
-                    });
+                    let value = self.scalar(&sort.input, &key.expr)?;
+                    keys.push(SortKey::new(
+                        &value,
+                        &sql_type_of(&field),
+                        key.asc,
+                        key.nulls_first,
+                    ));
                 }
                 self.steps.push(Step::Sort(keys));
                 if let Some(fetch) = sort.fetch {
@@ -574,13 +575,8 @@ impl<'p> Builder<'p> {
         };
         let value = one.argument.clone().filter(|_| one.filter.is_none())?;
         let not_null = value.clone().not_null();
-        let order = SortKey {
-            value,
-            sql_type: one.argument_type.clone(),
-            ascending,
-            // As an index has them; there are none.
-            nulls_first: !ascending,
-        };
+        // NULLs as an index has them; there are none.
+        let order = SortKey::new(&value, &one.argument_type, ascending, !ascending);
         let first = Step::Limit {
             skip: None,
             fetch: Some(Scalar::Constant(Datum::Int8(1))),
@@ -611,6 +607,7 @@ impl<'p> Builder<'p> {
             };
             order.push(OrderColumn {
                 column: *column,
+                texts: key.texts,
                 ascending: key.ascending,
                 nulls_first: key.nulls_first,
             });

@@ -322,7 +322,7 @@ fn ordered(
         let mut keys = codec.key_columns(access).iter().enumerate();
         keys.any(|(at, key)| {
             plain_column(text) == Some(key.column.unwrap_or(FIRST_EXPRESSION + at))
-                && matches!(key.sql_type, SqlType::Text | SqlType::Varchar(_))
+                && prefixes::has_byte_order(&key.sql_type)
         })
     };
     let (given, mut origins) = (terms.len(), Vec::new());

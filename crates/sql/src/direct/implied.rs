@@ -134,18 +134,20 @@ fn of_alternatives(alternatives: &[Scalar], is_fixed: &dyn Fn(&Scalar) -> bool) 
             left,
             right,
             ..
-        } if is_fixed(right) && is_written_alike(left, operand) => Some((*comparison, &**right)),
+        } if is_fixed(right) && is_same_value(left, operand) => {
+            Some((*comparison, &**left, &**right))
+        }
         _ => None,
     });
     let firsts: Vec<_> = firsts
         .collect::<Option<_>>()
         .filter(|_| !operand.is_volatile())?;
-    let Some((unequal, value)) = firsts.iter().find(|(comparison, _)| *comparison != Eq) else {
+    let Some((unequal, operand, value)) = firsts.iter().find(|it| it.0 != Eq) else {
         return Some(Scalar::InList {
             negated: false,
             blank_padded: *blank_padded,
             operand: operand.clone(),
-            list: firsts.into_iter().map(|(_, value)| value.clone()).collect(),
+            list: firsts.into_iter().map(|it| it.2.clone()).collect(),
         });
     };
     let comparison = match unequal {
@@ -153,11 +155,22 @@ fn of_alternatives(alternatives: &[Scalar], is_fixed: &dyn Fn(&Scalar) -> bool) 
         Gt => GtEq,
         _ => return None,
     };
-    let is_within = |(own, other): &(_, &Scalar)| {
-        [*unequal, Eq].contains(own) && is_written_alike(other, value)
+    let is_within = |(own, left, other): &(Comparison, &Scalar, &Scalar)| {
+        (*own == Eq || own == unequal && is_written_alike(left, operand))
+            && is_same_value(other, value)
     };
     let bound = || compare(operand, comparison, (*value).clone(), *blank_padded);
     firsts.iter().all(is_within).then(bound)
+}
+
+/// Beside `<` a text has the order of its locale, and beside `=` it is plain.
+fn is_same_value(a: &Scalar, b: &Scalar) -> bool {
+    match [a, b].map(|it| it.ordered_value().0) {
+        [Scalar::Constant(a), Scalar::Constant(b)] if a.as_str().is_some() => {
+            a.as_str() == b.as_str()
+        }
+        [a, b] => is_written_alike(a, b),
+    }
 }
 
 /// What `operand comparison value` says of a column of which the operand is a cast.

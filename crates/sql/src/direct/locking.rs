@@ -197,6 +197,7 @@ impl Locking<'_> {
             sql_type: codec.table().columns[key.column].sql_type.clone(),
             ascending: key.ascending,
             nulls_first: key.nulls_first,
+            texts: key.texts,
         }));
         let by_step = query.sort().filter(|_| query.order.is_empty());
         for path in paths {

@@ -120,7 +120,7 @@ impl AccessPath {
             return None;
         };
         let first = self.codec.key_columns(self.access).get(equal.len())?;
-        (first.column? == partitions.pruning.family.sorted_by()?)
+        ((first.column?, first.text_order()) == partitions.pruning.family.sorted_by()?)
             .then_some(first.descending != self.reverse)
     }
 

@@ -2,6 +2,7 @@
 
 use super::implication::{Judge, Question};
 use super::scalar::{LikeKind, Scalar};
+use crate::catalog::collations::C_COLLATION;
 use crate::functions::Evaluate;
 use crate::functions::comparison::Comparison;
 use types::{Datum, SqlType};
@@ -15,9 +16,23 @@ pub(super) fn like_of(condition: &Scalar) -> Option<(&Scalar, &Scalar)> {
             escape: Some('\\'),
             text,
             pattern,
-        } => Some((text, pattern)),
+        } => match &**text {
+            // LIKE takes its operand without the collation.
+            Scalar::Cast { operand, cast }
+                if cast.from.collation().is_some() && cast.from.uncollated() == cast.to =>
+            {
+                Some((operand, pattern))
+            }
+            _ => Some((text, pattern)),
+        },
         _ => None,
     }
+}
+
+/// Whether keys of this type have the texts with one prefix between [`bounds`].
+pub(super) fn has_byte_order(key_type: &SqlType) -> bool {
+    matches!(key_type.uncollated(), SqlType::Text | SqlType::Varchar(_))
+        && key_type.collation().is_none_or(|it| it.oid == C_COLLATION)
 }
 
 /// Two comparisons that hold where the LIKE does, if its pattern has a prefix in this execution.

@@ -2,6 +2,7 @@
 
 use super::physical::PhysicalScalar;
 use super::sets::Membership;
+use crate::catalog::locale::TextOrder;
 use crate::functions::comparison::Comparison;
 use crate::functions::{Evaluate, ReturnType, ScalarFunction, Volatility};
 use crate::query::casts::CastUdf;
@@ -317,6 +318,16 @@ impl Scalar {
         });
     }
 
+    /// The value that it orders, and how: see [`crate::catalog::locale`].
+    pub(crate) fn ordered_value(&self) -> (&Scalar, TextOrder) {
+        if let Scalar::Cast { operand, cast } = self
+            && let Some(texts) = cast.text_order()
+        {
+            return (operand, texts);
+        }
+        (self, TextOrder::default())
+    }
+
     /// Whether it only compares these columns: it cannot fail on them, and cannot tell equal values apart.
     pub(crate) fn only_compares(&self, own: &std::ops::Range<usize>) -> bool {
         let reads_own = |scalar: &Scalar| {
@@ -325,7 +336,7 @@ impl Scalar {
         !self.any(&mut |part| match part {
             Scalar::Call { function, .. } if function.name == "op = any" => false,
             Scalar::Call { .. } | Scalar::Cast { .. } | Scalar::Like { .. } => {
-                super::choice::plain_column(part).is_none() && reads_own(part)
+                super::choice::ordered_column(part).is_none() && reads_own(part)
             }
             Scalar::Physical(physical) => physical.places().iter().any(|it| own.contains(it)),
             _ => false,

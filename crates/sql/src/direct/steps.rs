@@ -1,6 +1,7 @@
 //! What happens to rows after they are read: filters, projections, sorts, limits, aggregates.
 
 use super::scalar::Scalar;
+use crate::catalog::locale::TextOrder;
 use crate::context::StatementContext;
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -34,6 +35,21 @@ pub struct SortKey {
     pub sql_type: SqlType,
     pub ascending: bool,
     pub nulls_first: bool,
+    pub texts: TextOrder,
+}
+
+impl SortKey {
+    /// A text is compared as it is, without the cast that gives it an order.
+    pub fn new(value: &Scalar, sql_type: &SqlType, ascending: bool, nulls_first: bool) -> SortKey {
+        let (value, texts) = value.ordered_value();
+        SortKey {
+            value: value.clone(),
+            sql_type: sql_type.uncollated(),
+            ascending,
+            nulls_first,
+            texts,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -227,7 +243,7 @@ fn compare_key(a: &Datum, b: &Datum, key: &SortKey) -> Ordering {
         (false, true) if key.nulls_first => Ordering::Greater,
         (false, true) => Ordering::Less,
         (false, false) => {
-            let ordering = a.compare_typed(b, &key.sql_type);
+            let ordering = key.texts.compare(a, b, &key.sql_type);
             if key.ascending {
                 ordering
             } else {

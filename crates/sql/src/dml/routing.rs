@@ -5,18 +5,20 @@
 
 use super::prepared::{compile_over, parse_expression};
 use crate::catalog::descriptor::{IndexKey, ObjectId, Table};
+use crate::catalog::locale::in_key_type;
 use crate::context::StatementContext;
 use crate::direct::Scalar;
 use crate::query::planner::Planner;
 use crate::table_codec::TableCodec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use types::{Datum, Error, Result, Row};
+use types::{Datum, Error, Result, Row, SqlType};
 
 /// The keys of one partitioned table, over the rows of any table of its tree.
 pub struct Level {
     pub table: Arc<Table>,
     keys: Vec<Scalar>,
+    types: Vec<SqlType>,
 }
 
 /// The levels above a partition, each with the partition that it must choose.
@@ -72,6 +74,7 @@ impl Level {
         let keys = table.partitioning.iter().flat_map(|it| &it.keys);
         Ok(Level {
             table: Arc::clone(table),
+            types: table.partition_key_types(),
             keys: keys.map(compile).collect::<Result<_>>()?,
         })
     }
@@ -80,7 +83,10 @@ impl Level {
     pub fn values(&self, row: &[Datum], ctx: &StatementContext) -> Result<Row> {
         self.keys
             .iter()
-            .map(|key| key.eval(row, &[], ctx))
+            .zip(&self.types)
+            .map(
+                |(key, sql_type)| Ok(in_key_type(&key.eval(row, &[], ctx)?, sql_type).into_owned()),
+            )
             .collect()
     }
 

@@ -127,7 +127,9 @@ impl Names {
             Scalar::Cast { operand, cast } => {
                 // PostgreSQL has operators for these pairs, and here they keep no index from being used.
                 let both = |test: fn(&SqlType) -> bool| test(&cast.from) && test(&cast.to);
-                match !cast.explicit && (both(SqlType::is_integer) || both(SqlType::is_string)) {
+                match !cast.explicit
+                    && (both(SqlType::is_integer) || both(|it| it.uncollated().is_string()))
+                {
                     true => text(operand),
                     false => format!("({})::{}", text(operand), cast.to),
                 }

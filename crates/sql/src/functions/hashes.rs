@@ -116,7 +116,7 @@ pub(crate) fn partition_hash(values: &[Datum]) -> Option<u64> {
                 finite => finite.saturating_sub(EPOCH_DAYS * 86_400_000_000),
             }),
             Datum::Bool(flag) => of_integer(i64::from(*flag)),
-            Datum::Text(text) => hash(text.as_bytes(), SEED),
+            Datum::Text(_) | Datum::Packed(_) => hash(value.as_str()?.as_bytes(), SEED),
             Datum::Bytea(bytes) => hash(bytes, SEED),
             Datum::Uuid(uuid) => hash(uuid.as_ref(), SEED),
             _ => return None,

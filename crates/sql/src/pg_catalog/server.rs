@@ -52,7 +52,14 @@ pub fn pg_database(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("datname", text(&database.name)),
             ("datdba", oid(database.owner)),
             ("encoding", Datum::Int4(UTF8)),
-            ("datlocprovider", character('c')),
+            (
+                "datlocprovider",
+                character(if database.locale.icu.is_some() {
+                    'i'
+                } else {
+                    'c'
+                }),
+            ),
             ("datistemplate", bool(database.template)),
             ("datallowconn", bool(database.allows_connections())),
             (
@@ -60,8 +67,12 @@ pub fn pg_database(ctx: &StatementContext) -> Result<Vec<Row>> {
                 Datum::Int4(database.connection_limit.unwrap_or(-1)),
             ),
             ("dattablespace", oid(DEFAULT_TABLESPACE)),
-            ("datcollate", text("C")),
-            ("datctype", text("C")),
+            ("datcollate", text(&database.locale.collate)),
+            ("datctype", text(&database.locale.ctype)),
+            (
+                "daticulocale",
+                database.locale.icu.as_deref().map_or(Datum::Null, text),
+            ),
         ])?;
     }
     Ok(out.rows)

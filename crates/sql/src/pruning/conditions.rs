@@ -2,6 +2,7 @@
 
 use super::family::{Family, Key};
 use super::regions::{Interval, Region, everything, intersection};
+use crate::catalog::locale::{TextOrder, in_key_type};
 use crate::context::StatementContext;
 use crate::direct::bounds::{Converted, to_key_type};
 use crate::direct::choice::plain_column;
@@ -110,10 +111,12 @@ impl Test {
                 comparison
             };
             let is_equality = matches!(comparison, Comparison::Eq | Comparison::NotEq);
+            let (operand, texts) = operand.ordered_value();
             // With its blanks a text may sort otherwise.
             let on = Operand::of(family, operand).filter(|on| {
                 family.keys[on.key].padding.is_some() == blank_padded
-                    && (is_equality || !blank_padded)
+                    && (is_equality
+                        || !blank_padded && texts == TextOrder::of(&family.keys[on.key].sql_type))
                     && is_known(value)
             });
             on.map(|on| Test::Compare(on, comparison, value.clone()))
@@ -311,7 +314,7 @@ impl Values<'_> {
         }
         let value = match padding {
             Some(padding) => convert(value, padding, self.ctx).ok()?,
-            None => value,
+            None => in_key_type(&value, sql_type).into_owned(),
         };
         Some(match (to_key_type(value, sql_type), comparison) {
             (Converted::Exact(value), Eq) => smallvec![Interval::at(value)],

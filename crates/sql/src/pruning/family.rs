@@ -5,6 +5,7 @@
 use super::Numbers;
 use super::regions::{self, Region};
 use crate::catalog::descriptor::{Column, Index, IndexKey, ObjectId, Table};
+use crate::catalog::locale::TextOrder;
 use crate::catalog::partitions::{Partitioning, Strategy};
 use crate::catalog::sharding::Sharding;
 use crate::direct::Scalar;
@@ -40,7 +41,7 @@ pub struct Family {
     number: usize,
     /// By data id.
     oids: FxHashMap<u32, ObjectId>,
-    sorted_by: Option<usize>,
+    sorted_by: Option<(usize, TextOrder)>,
 }
 
 /// A partition key.
@@ -179,7 +180,7 @@ impl Family {
     }
 
     /// The column whose values in each leaf are all above those in the leaf before, and never NULL.
-    pub fn sorted_by(&self) -> Option<usize> {
+    pub fn sorted_by(&self) -> Option<(usize, TextOrder)> {
         self.sorted_by
     }
 
@@ -248,7 +249,7 @@ impl Family {
         Some(found)
     }
 
-    fn find_order(&self) -> Option<usize> {
+    fn find_order(&self) -> Option<(usize, TextOrder)> {
         let ([level], [key]) = (&*self.levels, &self.keys[..]) else {
             return None;
         };
@@ -258,7 +259,7 @@ impl Family {
             && key.padding.is_none()
             && !partitioning.default_partition().is_some_and(is_own);
         match key.value {
-            Scalar::Column(position) if is_sorted => Some(position),
+            Scalar::Column(position) if is_sorted => Some((position, TextOrder::of(&key.sql_type))),
             _ => None,
         }
     }

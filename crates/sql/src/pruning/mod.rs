@@ -20,6 +20,7 @@ mod regions;
 pub use family::Family;
 
 use crate::catalog::descriptor::{ObjectId, Table};
+use crate::catalog::locale::in_key_type;
 use crate::catalog::partitions::{Edge, Strategy, edge};
 use crate::context::StatementContext;
 use crate::direct::Scalar;
@@ -30,7 +31,7 @@ use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use types::{Datum, Result};
+use types::{Datum, Result, SqlType};
 
 /// Places in [`Family::leaves`], ascending.
 type Numbers = SmallVec<[usize; 2]>;
@@ -47,8 +48,8 @@ pub struct Selection<'p> {
     regions: Vec<Region>,
 }
 
-/// The leaves for each value of a column.
-pub struct ByValue(FxHashMap<Edge, Arc<[u32]>>);
+/// The leaves for each value of a column, and the type that bounds have it in.
+pub struct ByValue(FxHashMap<Edge, Arc<[u32]>>, SqlType);
 
 impl Pruning {
     /// The columns of the `conditions`, all of which hold, are positions in the family's tables.
@@ -115,14 +116,20 @@ impl<'p> Selection<'p> {
             let numbers = self.family.search(&regions, &mut left)?.into_iter();
             Some((value, numbers.map(|it| self.family.data_ids[it]).collect()))
         });
-        found.collect::<Option<_>>().map(ByValue)
+        Some(ByValue(
+            found.collect::<Option<_>>()?,
+            self.family.keys[key].sql_type.clone(),
+        ))
     }
 }
 
 impl ByValue {
     /// The data ids of the leaves that may have a value of the column's type.
     pub fn data_ids(&self, value: &Datum) -> Arc<[u32]> {
-        self.0.get(&edge(value)).cloned().unwrap_or_default()
+        self.0
+            .get(&edge(&in_key_type(value, &self.1)))
+            .cloned()
+            .unwrap_or_default()
     }
 }
 

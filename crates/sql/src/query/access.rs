@@ -5,6 +5,7 @@
 //! rows reach between the first and the last key: good enough to order joins by.
 
 use super::key_function::{is_keyed, keyed_argument, value_of_key};
+use super::text_order::ordered_value;
 use crate::arrow_bridge::{arrow_type, datum_from_scalar};
 use crate::context::ReadView;
 use crate::table_codec::{Access, Spans, TableCodec};
@@ -36,10 +37,14 @@ pub(crate) fn key_condition(codec: &TableCodec, filter: &Expr) -> Option<KeyCond
     let Expr::BinaryExpr(BinaryExpr { left, op, right }) = filter else {
         return None;
     };
-    let column_of = |expr| keyed_argument(expr).unwrap_or(expr);
-    let (column, op, scalar) = match (column_of(left), column_of(right)) {
-        (Expr::Column(column), Expr::Literal(scalar, _)) => (column, *op, scalar),
-        (Expr::Literal(scalar, _), Expr::Column(column)) => (column, op.swap()?, scalar),
+    let column_of = |expr| ordered_value(keyed_argument(expr).unwrap_or(expr));
+    let (column, texts, op, scalar) = match (column_of(left), column_of(right)) {
+        ((Expr::Column(column), texts), (Expr::Literal(scalar, _), _)) => {
+            (column, texts, *op, scalar)
+        }
+        ((Expr::Literal(scalar, _), _), (Expr::Column(column), texts)) => {
+            (column, texts, op.swap()?, scalar)
+        }
         _ => return None,
     };
     if !matches!(
@@ -49,12 +54,11 @@ pub(crate) fn key_condition(codec: &TableCodec, filter: &Expr) -> Option<KeyCond
         return None;
     }
     let position = codec.table().column_position(&column.name)?;
-    let is_key = codec
-        .key_columns(Access::Primary)
-        .iter()
-        .any(|k| k.column == Some(position));
-    let sql_type = &codec.table().columns.get(position)?.sql_type;
-    if !is_key || scalar.is_null() {
+    let mut keys = codec.key_columns(Access::Primary).iter();
+    let key = keys.find(|it| it.column == Some(position))?;
+    let sql_type = &texts.key_type(&codec.table().columns.get(position)?.sql_type);
+    let is_served = texts == key.text_order() || op == Operator::Eq && texts.is_bytes();
+    if !is_served || scalar.is_null() {
         return None;
     }
     let value = if is_keyed(&arrow_type(sql_type)) && scalar.data_type() == DataType::Binary {

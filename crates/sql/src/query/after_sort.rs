@@ -12,6 +12,7 @@ use super::binder::Binder;
 use super::errors::from_datafusion;
 use super::in_order::{changes_settings, has_call, reads_settings};
 use super::nested::{contains_subquery, subquery_in};
+use super::text_order::ordered_value;
 use crate::functions::{ScalarFunction, Volatility};
 use crate::walk::Walk;
 use datafusion::arrow::array::Int64Array;
@@ -89,7 +90,8 @@ impl Binder<'_> {
         let mut has_moved = false;
         for (at, item) in std::mem::take(below).into_iter().enumerate() {
             let shown = above.get_mut(at);
-            let shown = shown.filter(|it| order.iter().all(|key| key.expr != **it));
+            let shown =
+                shown.filter(|it| order.iter().all(|key| *ordered_value(&key.expr).0 != **it));
             let Some(shown) = shown.filter(|_| is_postponed(&item)) else {
                 below.push(item);
                 continue;

@@ -9,6 +9,7 @@ use super::key_function::float_order;
 use super::overload::undefined_function;
 use super::scope::Typed;
 use super::windows::Window;
+use crate::catalog::locale::TextOrder;
 use crate::walk::Walk;
 use datafusion::common::tree_node::Transformed;
 use datafusion::functions_aggregate as df;
@@ -164,7 +165,12 @@ impl Binder<'_> {
         } else {
             self.sort_list(call.order_by, &inner)?
         };
-        let shown = |sort: &Sort| arguments.iter().any(|a| a.expr == sort.expr);
+        let texts = self.text_order();
+        let shown = |sort: &Sort| {
+            arguments
+                .iter()
+                .any(|a| a.clone().ordered(texts).expr == sort.expr)
+        };
         if call.distinct && !ordered_set && !order_by.iter().all(shown) {
             return Err(Error::new(
                 SqlState::INVALID_COLUMN_REFERENCE,
@@ -182,7 +188,22 @@ impl Binder<'_> {
             && !value.is_unknown()
             && !value.expr.is_volatile()
         {
-            order_by.push(value.expr.clone().sort(true, false));
+            order_by.push(value.clone().ordered(texts).expr.sort(true, false));
+        }
+        if let ("min" | "max", [text]) = (call.name.as_str(), arguments.as_mut_slice())
+            && matches!(text.ty, SqlType::Varchar(_))
+        {
+            text.ty = SqlType::Text;
+        }
+        // These compare the values themselves.
+        let compared = match call.name.as_str() {
+            "min" | "max" => 1,
+            "array_agg" | "string_agg" if call.distinct => 1,
+            _ if ordered_set => arguments.len(),
+            _ => 0,
+        };
+        for argument in arguments.iter_mut().take(compared) {
+            *argument = argument.clone().ordered(texts);
         }
         if preparation.len() == arguments.len() {
             for (argument, function) in arguments.iter_mut().zip(preparation) {
@@ -266,7 +287,7 @@ impl Binder<'_> {
         };
         let expr =
             self.aggregate_expr(resolved, arguments, call.distinct, filter, order_by, form)?;
-        Ok(expr)
+        Ok(expr.unordered())
     }
 
     /// The least or greatest of floats, with NaN above all others.
@@ -367,14 +388,14 @@ impl Binder<'_> {
         let mut sorts = Vec::with_capacity(items.len());
         for item in items {
             let typed = self.apart(|binder| binder.settled_expr(&item.expr, site))?;
-            sorts.push(sort(typed, &item.options)?);
+            sorts.push(sort(typed, &item.options, self.text_order())?);
         }
         Ok(sorts)
     }
 }
 
 /// NULLs sort as if larger than all else, unless told.
-pub(crate) fn sort(typed: Typed, options: &ast::OrderByOptions) -> Result<Sort> {
+pub(crate) fn sort(typed: Typed, options: &ast::OrderByOptions, texts: TextOrder) -> Result<Sort> {
     if !typed.ty.is_orderable() {
         return Err(Error::new(
             SqlState::UNDEFINED_FUNCTION,
@@ -388,7 +409,7 @@ pub(crate) fn sort(typed: Typed, options: &ast::OrderByOptions) -> Result<Sort> 
     super::collations::check_sortable(&typed.ty)?;
     let ascending = options.asc.unwrap_or(true);
     Ok(Sort {
-        expr: typed.expr,
+        expr: typed.ordered(texts).expr,
         asc: ascending,
         nulls_first: options.nulls_first.unwrap_or(!ascending),
     })

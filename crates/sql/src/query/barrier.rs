@@ -14,7 +14,7 @@ use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use std::sync::Arc;
 
 /// More rows than any query gives, with room for an OFFSET to be added.
-const UNREACHED_ROWS: i64 = 1 << 61;
+pub(crate) const UNREACHED_ROWS: i64 = 1 << 61;
 
 pub(super) fn barrier(plan: LogicalPlan) -> LogicalPlan {
     LogicalPlan::Limit(Limit {
@@ -39,7 +39,7 @@ pub(crate) fn behind(plan: &LogicalPlan) -> Option<&Arc<LogicalPlan>> {
 /// Whether it can neither fail nor have an effect, whatever the row.
 pub(crate) fn is_harmless(expr: &Expr) -> bool {
     use Operator::*;
-    match expr {
+    match super::text_order::ordered_value(expr).0 {
         Expr::Column(_) | Expr::Literal(..) | Expr::Placeholder(_) => true,
         Expr::BinaryExpr(binary) => {
             matches!(binary.op, Eq | NotEq | Lt | LtEq | Gt | GtEq | And | Or)

@@ -99,6 +99,20 @@ fn nullif_type(left: &SqlType, right: &SqlType) -> SqlType {
     }
 }
 
+/// A constant that tells something of an argument. An aggregate there still makes the query a grouped one.
+fn told_of(constant: Typed, argument: &Typed) -> Typed {
+    if !counts_rows(&argument.expr) {
+        return constant;
+    }
+    let types = vec![constant.ty.clone(), argument.ty.clone()];
+    let function = Arc::new(super::comparisons::first_argument());
+    let call = FunctionUdf::new(function, types, constant.ty.clone());
+    Typed::new(
+        call.call(vec![constant.expr, argument.expr.clone()]),
+        constant.ty,
+    )
+}
+
 fn check_sortable_elements(array: &SqlType) -> Result<()> {
     let element = array.without_array();
     if !element.is_orderable() {
@@ -274,31 +288,26 @@ impl Binder<'_> {
                 let greatest = name == "greatest";
                 let bound =
                     self.coalesce(arguments, if greatest { "GREATEST" } else { "LEAST" })?;
+                let bound =
+                    Vec::from_iter(bound.into_iter().map(|it| it.ordered(self.text_order())));
                 let ty = bound[0].ty.clone();
                 let function = super::comparisons::extreme(greatest, &ty);
                 let types = vec![ty.clone(); bound.len()];
                 let call = FunctionUdf::new(Arc::new(function), types, ty.clone());
                 let arguments = bound.into_iter().map(|b| b.expr).collect();
-                Ok(Typed::new(call.call(arguments), ty))
+                Ok(Typed::new(call.call(arguments), ty).unordered())
             }
             "json_populate_record" | "jsonb_populate_record" => self.populate(name, arguments),
             "enum_first" | "enum_last" | "enum_range" => self.enum_function(name, arguments),
-            "pg_collation_for" if arguments.len() == 1 => self.collation_for(&arguments[0]),
+            "pg_collation_for" if arguments.len() == 1 => {
+                Ok(told_of(self.collation_for(&arguments[0])?, &arguments[0]))
+            }
             // Only here is the declared type known.
             "pg_typeof" if arguments.len() == 1 => {
                 let argument = &arguments[0];
                 let oid = Datum::Oid(argument.ty.oid());
                 let named = super::binder::literal(&oid, &SqlType::Regtype)?;
-                // An aggregate still makes the query a grouped one.
-                let expr = if counts_rows(&argument.expr) {
-                    let types = vec![SqlType::Regtype, argument.ty.clone()];
-                    let function = Arc::new(super::comparisons::first_argument());
-                    FunctionUdf::new(function, types, SqlType::Regtype)
-                        .call(vec![named, argument.expr.clone()])
-                } else {
-                    named
-                };
-                Ok(Typed::new(expr, SqlType::Regtype))
+                Ok(told_of(Typed::new(named, SqlType::Regtype), argument))
             }
             _ => self.call(name, arguments),
         }
@@ -429,6 +438,12 @@ impl Binder<'_> {
         }
         if let ("array_sort", Some(array)) = (function.name, types.first()) {
             check_sortable_elements(array)?;
+            if let Some(ordered) = self.text_order().applied_to(array) {
+                types[0] = ordered.clone();
+                return Ok(self
+                    .invoke(function, types, ordered, arguments)?
+                    .unordered());
+            }
         }
         let arguments = self.without_regard_to_blanks(function.name, arguments, &mut types)?;
         let (bound, bound_types) = self.arguments(arguments, types)?;

@@ -91,7 +91,7 @@ impl Binder<'_> {
             &planner.settings.search_path,
             name,
         )?;
-        let to = named.applied_to(&value.ty)?;
+        let to = named.applied_to(&value.ty, self.text_order())?;
         Ok(Typed {
             explicit: Some(named.oid),
             ..self.retyped(value, &to)?

@@ -145,6 +145,7 @@ pub mod statement;
 mod subexpressions;
 pub(crate) mod subquery_calls;
 pub(crate) mod system_columns;
+pub(crate) mod text_order;
 mod traversal;
 pub mod type_names;
 mod union_order;

@@ -7,6 +7,7 @@ use super::expressions::{Site, balanced, binary_expr, is_comparison};
 use super::overload::undefined_operator;
 use super::predicates::row_items;
 use super::scope::Typed;
+use crate::catalog::locale::TextOrder;
 use crate::functions::{ScalarFunction, operator_function};
 use datafusion::logical_expr::{Expr, Operator};
 use sqlparser::ast;
@@ -69,6 +70,7 @@ impl<'p> Binder<'p> {
             ) && operator_symbol(op)?.starts_with('~')
             {
                 (left, right) = (self.uncollated(left)?, self.uncollated(right)?);
+                return self.compare_in(TextOrder::default(), left, operator, right);
             }
             return self.compare(left, operator, right);
         }
@@ -187,8 +189,18 @@ impl<'p> Binder<'p> {
     }
 
     /// A comparison whose sides get one type.
-    pub fn compare(
+    pub fn compare(&mut self, left: Typed, operator: Operator, right: Typed) -> Result<Typed> {
+        // A `name` has the collation C, which goes before the default.
+        let texts = match [&left.ty, &right.ty].contains(&&SqlType::Name) {
+            true => TextOrder::default(),
+            false => self.text_order_of(operator),
+        };
+        self.compare_in(texts, left, operator, right)
+    }
+
+    fn compare_in(
         &mut self,
+        texts: TextOrder,
         mut left: Typed,
         operator: Operator,
         mut right: Typed,
@@ -250,6 +262,10 @@ impl<'p> Binder<'p> {
             }
         };
         let (left, right) = self.same_decimal(left, right);
+        let (left, right) = (
+            self.operand_in(texts, left)?,
+            self.operand_in(texts, right)?,
+        );
         Ok(Typed::new(
             binary_expr(left.expr, operator, right.expr),
             SqlType::Bool,

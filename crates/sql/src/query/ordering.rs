@@ -13,6 +13,7 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Column;
 use datafusion::functions_window::expr_fn::row_number;
 use datafusion::logical_expr::expr::Sort;
+use datafusion::logical_expr::expr_rewriter::normalize_sorts;
 use datafusion::logical_expr::{Expr, ExprFunctionExt, LogicalPlan, LogicalPlanBuilder, cast, lit};
 use sqlparser::ast;
 use std::collections::{BTreeMap, BTreeSet};
@@ -100,12 +101,18 @@ impl Binder<'_> {
         {
             return Ok(None);
         }
+        let texts = self.text_order();
         let sorts = keys
             .iter()
             .zip(order)
-            .map(|(key, item)| sort(value(key), &item.options));
+            .map(|(key, item)| sort(value(key), &item.options, texts));
         let mut sorts: Vec<Sort> = sorts.collect::<Result<_>>()?;
-        let on = in_sort_order(on.iter().map(|key| value(key).expr).collect(), &mut sorts)?;
+        let on = in_sort_order(
+            on.iter()
+                .map(|key| value(key).ordered(texts).expr)
+                .collect(),
+            &mut sorts,
+        )?;
         let name = self.qualifier("row#");
         let is_first = cast(
             Expr::Column(Column::new_unqualified(&name)),
@@ -167,6 +174,7 @@ impl Binder<'_> {
             });
         }
 
+        let texts = self.text_order();
         let mut extra = Vec::new();
         let mut sorts: Vec<Sort> = Vec::new();
         // What ORDER BY and DISTINCT ON both name is one column.
@@ -200,7 +208,7 @@ impl Binder<'_> {
         };
         for (key, item) in keys.iter().zip(order) {
             let typed = place(key, &mut extra);
-            let key = sort(typed, &item.options)?;
+            let key = sort(typed, &item.options, texts)?;
             // Named again, it decides nothing.
             if sorts.iter().all(|earlier| earlier.expr != key.expr) {
                 sorts.push(key);
@@ -214,7 +222,7 @@ impl Binder<'_> {
         }
         let mut on = Vec::new();
         for key in &distinct_on {
-            on.push(place(key, &mut extra).expr);
+            on.push(place(key, &mut extra).ordered(texts).expr);
         }
         let only_sorts = !sorts.is_empty() && !distinct && on.is_empty();
         if only_sorts && has_sets {
@@ -276,7 +284,7 @@ impl Binder<'_> {
             builder = LogicalPlanBuilder::from(plan);
         }
         if !sorts.is_empty() {
-            builder = builder.sort(sorts).map_err(from_datafusion)?;
+            builder = sorted(builder.build().map_err(from_datafusion)?, sorts)?.into();
         }
         if hidden {
             builder = builder.project(shown).map_err(from_datafusion)?;
@@ -284,6 +292,15 @@ impl Binder<'_> {
         let plan = builder.build().map_err(from_datafusion)?;
         Ok(Bound { plan, columns })
     }
+}
+
+/// By keys over its columns. DataFusion's builder takes a key for a column wherever the node below has the same expression.
+pub(super) fn sorted(plan: LogicalPlan, keys: Vec<Sort>) -> Result<LogicalPlan> {
+    Ok(LogicalPlan::Sort(datafusion::logical_expr::Sort {
+        expr: normalize_sorts(keys, &plan).map_err(from_datafusion)?,
+        input: plan.into(),
+        fetch: None,
+    }))
 }
 
 /// The expressions of DISTINCT ON, each once and in the order of ORDER BY, which they must lead. An ORDER BY that names only

@@ -7,6 +7,7 @@ use super::in_order;
 use super::maybe_null::maybe_null;
 use super::predicates::compared_row;
 use super::scope::{Scope, Typed};
+use super::text_order::ordered_type;
 use datafusion::common::Column;
 use datafusion::logical_expr::expr::{
     Case, Exists, InList, InSubquery, SetComparison, SetQuantifier,
@@ -296,6 +297,7 @@ impl Binder<'_> {
                         &column.ty,
                     )
                 })?;
+            let common = ordered_type(self.text_order_of(operator), &common).unwrap_or(common);
             let (value, subquery) = self.comparable(value, bound, &common)?;
             let expr = Expr::SetComparison(SetComparison {
                 expr: Box::new(value),
@@ -453,6 +455,7 @@ impl Binder<'_> {
         list: Typed,
         all: bool,
     ) -> Result<Typed> {
+        let [value, list] = [value, list].map(|it| it.ordered(self.text_order_of(operator)));
         // A constant list is what IN means, which DataFusion can hash and push down.
         if let Some(Datum::Array(array)) = super::binder::constant(&list)
             && ((operator == Operator::Eq && !all) || (operator == Operator::NotEq && all))

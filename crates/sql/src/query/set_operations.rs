@@ -220,12 +220,13 @@ impl Binder<'_> {
             };
             let column = &bound.columns[index];
             let value = Expr::Column(Column::new_unqualified(&column.internal));
-            sorts.push(sort(Typed::new(value, column.ty.clone()), &item.options)?);
+            sorts.push(sort(
+                Typed::new(value, column.ty.clone()),
+                &item.options,
+                self.text_order(),
+            )?);
         }
-        let plan = LogicalPlanBuilder::from(bound.plan)
-            .sort(sorts)
-            .and_then(|b| b.build())
-            .map_err(from_datafusion)?;
+        let plan = super::ordering::sorted(bound.plan, sorts)?;
         Ok(Bound { plan, ..bound })
     }
 }

@@ -2,6 +2,7 @@
 
 use super::cost::Estimate;
 use super::value::{Conditions, Slot, Value};
+use crate::catalog::locale::TextOrder;
 use crate::direct::access::List;
 use crate::direct::{AccessPath, Scalar};
 use crate::functions::aggregates::RowAggregate;
@@ -161,6 +162,7 @@ pub struct Order {
     pub slot: Slot,
     pub ascending: bool,
     pub nulls_first: bool,
+    pub texts: TextOrder,
 }
 
 pub struct Aggregate {
@@ -227,6 +229,7 @@ pub enum FrameEnd {
 impl Order {
     pub fn ascending(slot: Slot) -> Order {
         Order {
+            texts: TextOrder::default(),
             slot,
             ascending: true,
             nulls_first: false,

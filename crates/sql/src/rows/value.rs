@@ -183,7 +183,9 @@ impl Value {
 
     /// Whether it cannot hold where all these slots are NULL.
     pub fn rejects_nulls(&self, own: &Range<Slot>) -> bool {
-        let is_own = |side: &Scalar| plain_column(side).is_some_and(|slot| own.contains(&slot));
+        let is_own = |side: &Scalar| {
+            plain_column(side.ordered_value().0).is_some_and(|slot| own.contains(&slot))
+        };
         match &self.scalar {
             Scalar::Compare { left, right, .. } => is_own(left) || is_own(right),
             Scalar::InList {

@@ -56,8 +56,9 @@ impl Session {
                 severity: "NOTICE",
                 body,
             };
+            let texts = self.catalog().text_order(self.database_oid);
             self.tell(
-                syntax::unkept_clauses(&prepared.text)
+                syntax::unkept_clauses(&prepared.text, texts.is_bytes())
                     .into_iter()
                     .map(notice),
             );

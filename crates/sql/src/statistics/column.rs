@@ -139,14 +139,30 @@ impl ColumnStatistics {
 
     /// The share of rows with a lesser one.
     pub fn share_below(&self, value: &Datum) -> Option<f64> {
+        // A text may be compared in another order than that of the histogram, whose bounds are a sample all the same.
+        let collation = match value {
+            Datum::Packed(own) => own.kind.collation,
+            _ => None,
+        };
+        let is_below = |other: &Datum| match (other.as_str().zip(value.as_str()), collation) {
+            (Some((a, b)), Some(collation)) => {
+                collation.compare(a.as_bytes(), b.as_bytes()).is_lt()
+            }
+            (Some((a, b)), None) => a < b,
+            (None, _) => other.compare(value).is_lt(),
+        };
         let common: f64 = self
             .common
             .iter()
-            .filter(|(common, _)| common.compare(value).is_lt())
+            .filter(|(common, _)| is_below(common))
             .map(|(_, share)| share)
             .sum();
         let bounds = &self.histogram;
-        let others = match bounds.partition_point(|bound| bound.compare(value).is_lt()) {
+        let below = match collation {
+            Some(_) => bounds.iter().filter(|it| is_below(it)).count(),
+            None => bounds.partition_point(is_below),
+        };
+        let others = match below {
             _ if bounds.is_empty() && self.common.is_empty() => return None,
             0 => 0.0,
             all if all == bounds.len() => 1.0,

@@ -114,7 +114,10 @@ pub fn key_values<'t>(table: &'t Table, mut rest: &[u8]) -> Option<Vec<(&'t str,
     let positions = table.primary_key.as_ref()?.columns.iter();
     let values = positions.map(|position| {
         let column = &table.columns[*position];
-        let value = key::decode(&mut rest, &column.sql_type, false).ok()?;
+        let value = super::key_column(table, *position)
+            .ok()?
+            .decode(&mut rest)
+            .ok()?;
         let text = value.to_text(&column.sql_type, &FormatContext::default());
         Some((column.name.as_str(), text))
     });

@@ -201,13 +201,15 @@ pub struct AlterSequence {
     pub schema: Option<Ident>,
 }
 
-/// Those of CREATE DATABASE that ALTER DATABASE takes, too. `None`: not said.
+/// Those of CREATE DATABASE and ALTER DATABASE. `None`: not said.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DatabaseOptions {
     /// -1: no limit.
     pub connection_limit: Option<i64>,
     pub is_template: Option<bool>,
     pub allows_connections: Option<bool>,
+    /// LOCALE, LC_COLLATE and their kin by their names in lower case. Only CREATE has them.
+    pub locale: std::collections::BTreeMap<String, String>,
 }
 
 /// Attributes of a role that a statement sets; what it does not say stays.

@@ -203,17 +203,13 @@ impl Parser<'_> {
                     return Err(Error::unsupported("TABLESPACE"));
                 }
                 "tablespace" => {}
-                "strategy" => drop(self.option_name()?),
+                "strategy" | "collation_version" => drop(self.option_name()?),
                 "locale" | "lc_collate" | "lc_ctype" | "locale_provider" | "icu_locale"
-                | "icu_rules" | "builtin_locale" | "collation_version" => {
+                | "builtin_locale" => {
                     let value = self.option_name()?.value;
-                    if !["C", "POSIX", "libc"].contains(&value.as_str()) {
-                        self.leave_out(
-                            format!("{} of a database", option.to_uppercase()),
-                            Unkept::ByteOrder,
-                        );
-                    }
+                    options.locale.insert(option.clone(), value);
                 }
+                "icu_rules" => return Err(Error::unsupported("ICU_RULES")),
                 "oid" => {
                     self.option_name()?;
                     self.leave_out("OID of a database".to_owned(), Unkept::DatabaseId);

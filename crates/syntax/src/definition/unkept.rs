@@ -63,12 +63,13 @@ const BYTE_ORDERS: &[&str] = &[
     "ucs_basic",
 ];
 
-/// The notices for a valid statement: one for each kind of clause that its tree lacks.
-pub fn unkept_clauses(text: &str) -> Vec<Error> {
+/// The notices for a valid statement: one for each kind of clause that its tree lacks. `orders_bytes`: so does its database's locale.
+pub fn unkept_clauses(text: &str, orders_bytes: bool) -> Vec<Error> {
     let Ok(mut parser) = Parser::new(text) else {
         return Vec::new();
     };
     let _ = parser.statement();
+    (parser.unkept).retain(|(_, why)| orders_bytes || *why != Unkept::ByteOrder);
     let notice = |(clause, why): (String, Unkept)| {
         Error::new(
             SqlState::SUCCESSFUL_COMPLETION,

@@ -184,7 +184,7 @@ fn partitioning(d: &DdlContext<'_>, table: &Arc<Table>, by: &PartitionBy) -> Res
         }
         let has_hash = sql_type.is_integer()
             || matches!(
-                sql_type,
+                sql_type.uncollated(),
                 T::Bool
                     | T::Text
                     | T::Varchar(_)

@@ -70,6 +70,8 @@ impl RowAggregate {
     pub fn extreme(&self) -> Option<Ordering> {
         match self.method {
             Method::Extreme(wanted) => Some(wanted),
+            Method::Fold(FoldKind::Least) => Some(Ordering::Less),
+            Method::Fold(FoldKind::Greatest) => Some(Ordering::Greater),
             _ => None,
         }
     }

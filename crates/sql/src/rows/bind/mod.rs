@@ -18,6 +18,7 @@ use super::planner::{Origin, Planned, Planner, Scope, TOO_LARGE};
 use super::relation::{Join, Kind, Relation};
 use super::value::{Slot, Value};
 use crate::direct::Scalar;
+use crate::query::text_order::ordered_value;
 use crate::query::{barrier, limit, nested};
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, SortExpr};
 use std::sync::Arc;
@@ -98,7 +99,8 @@ impl Planner<'_> {
                 let (input, scope) = self.scoped(&on.input)?;
                 let sorted =
                     self.sort(input, on.sort_expr.as_deref().unwrap_or_default(), &scope)?;
-                let (keyed, keys) = self.project(sorted, &on.on_expr, &scope)?;
+                let plain = Vec::from_iter(on.on_expr.iter().map(|it| ordered_value(it).0.clone()));
+                let (keyed, keys) = self.project(sorted, &plain, &scope)?;
                 self.project(
                     self.over(keyed, Step::Distinct(keys)),
                     &on.select_expr,
@@ -180,8 +182,10 @@ impl Planner<'_> {
         computed: &mut Computed,
     ) -> Planned<Vec<Order>> {
         let order = |key: &SortExpr| {
+            let (value, texts) = ordered_value(&key.expr);
             Ok(Order {
-                slot: self.slot_of(&key.expr, scope, computed)?,
+                texts,
+                slot: self.slot_of(value, scope, computed)?,
                 ascending: key.asc,
                 nulls_first: key.nulls_first,
             })

@@ -279,7 +279,9 @@ fn compared<'s>(term: &'s Scalar, among: &Among<'_>) -> Option<(Slot, Comparison
     else {
         return None;
     };
-    let own = |side| plain_column(side).filter(|slot| among.slots.contains(slot));
+    let own = |side: &Scalar| {
+        plain_column(side.ordered_value().0).filter(|slot| among.slots.contains(slot))
+    };
     own(left)
         .map(|slot| (slot, *comparison, &**right))
         .or_else(|| Some((own(right)?, comparison.flipped(), &**left)))

@@ -229,6 +229,7 @@ impl Planner<'_> {
             };
             columns.push(OrderColumn {
                 column,
+                texts: key.texts,
                 ascending: key.ascending,
                 nulls_first: key.nulls_first,
             });

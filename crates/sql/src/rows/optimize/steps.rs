@@ -1,6 +1,7 @@
 //! Steps over one input: which conditions and demands pass through them.
 
 use super::{Demand, evaluating, split};
+use crate::catalog::locale::TextOrder;
 use crate::direct::{Scalar, limits};
 use crate::rows::cost::{self, Estimate};
 use crate::rows::plan::{Aggregate, Limit, Node, Operator, Order, Step};
@@ -228,15 +229,16 @@ impl Planner<'_> {
         let ascending = aggregate
             .function
             .extreme()
-            .filter(|_| aggregate.filter.is_none() && aggregate.inputs.is_empty())?
+            .filter(|_| aggregate.filter.is_none())?
             .is_lt();
-        let slot = *aggregate.arguments.first()?;
+        let (slot, texts) = compared_slot(aggregate, input)?;
         let not_null = Scalar::Column(slot).not_null();
         let conditions = [conditions, &[Arc::new(Value::new(not_null, Vec::new()))]].concat();
         // It does not matter where an index has its NULLs.
         [!ascending, ascending].into_iter().find_map(|nulls_first| {
             let order = &[Order {
                 slot,
+                texts,
                 ascending,
                 nulls_first,
             }];
@@ -247,6 +249,18 @@ impl Planner<'_> {
                 Demand { order, ..demand },
             )
         })
+    }
+}
+
+/// The argument of `min` or `max` and its order, if nothing else is computed for it.
+fn compared_slot(aggregate: &Aggregate, input: &Relation) -> Option<(Slot, TextOrder)> {
+    match &aggregate.inputs[..] {
+        [] => Some((*aggregate.arguments.first()?, TextOrder::default())),
+        [(_, value)] if value.subqueries.is_empty() => match value.scalar.ordered_value() {
+            (Scalar::Column(slot), texts) if input.slots.contains(slot) => Some((*slot, texts)),
+            _ => None,
+        },
+        _ => None,
     }
 }
 

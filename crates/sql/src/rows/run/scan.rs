@@ -253,7 +253,7 @@ impl<'e> Execution<'e> {
             .any(|(slot, _)| node.slots.contains(&slot))
         {
             for (slot, column) in scan.readable(columns) {
-                self.slots[slot] = key::decode(&mut bytes, &column.sql_type, column.descending)?;
+                self.slots[slot] = column.decode(&mut bytes)?;
             }
         }
         Ok(())
@@ -281,8 +281,9 @@ impl Scan {
     ) -> impl Iterator<Item = (Slot, &'c KeyColumn)> {
         use SqlType::{Bool, Date, Int2, Int4, Int8, Text, Timestamp, TimestampTz, Uuid, Varchar};
         columns.iter().map_while(|it| {
+            let plain = (!it.text_order().is_bytes()).then(|| it.sql_type.uncollated());
             let is_whole = matches!(
-                it.sql_type,
+                plain.as_ref().unwrap_or(&it.sql_type),
                 Bool | Date
                     | Int2
                     | Int4

@@ -27,7 +27,7 @@ impl Keys<'_> {
         for (at, key, sql_type) in &self.0 {
             let (a, b) = (value(*at, key.slot), &other[*at]);
             // NULL compares above all values.
-            let ordering = a.compare_typed(b, sql_type);
+            let ordering = key.texts.compare(a, b, sql_type);
             if ordering.is_ne() {
                 let is_reversed = if a.is_null() || b.is_null() {
                     key.nulls_first

@@ -53,6 +53,13 @@ impl Settings {
     ) -> Result<()> {
         self.follow_system();
         self.login = (role.oid, database);
+        if let Some(found) = catalog
+            .database(database)
+            .filter(|it| !it.locale.is_default())
+        {
+            self.put("lc_collate".into(), Some(found.locale.collate.clone()));
+            self.put("lc_ctype".into(), Some(found.locale.ctype.clone()));
+        }
         self.become_user(role, false);
         let (role, database) = (Some(role.oid), Some(database));
         for (role, database, source) in [
