@@ -28,7 +28,7 @@ pub fn default_text(
     match crate::ddl::parse_expression(text) {
         Ok(Expr::Value(value)) => match &value.value {
             string if let Some(text) = string_value(string) => {
-                expression_text::shown_constant(text, &sql_type.without_typmod())
+                expression_text::shown_constant(text, &expression_text::read_as(sql_type))
             }
             Value::Boolean(flag) => flag.to_string(),
             _ => text.to_string(),
@@ -99,7 +99,14 @@ pub fn index_column(table: &Table, column: &IndexColumn, pretty: bool) -> String
 pub fn index_key(table: &Table, column: &IndexColumn, pretty: bool) -> String {
     match &column.key {
         IndexKey::Expression(text, _) => match crate::ddl::parse_expression(text) {
-            Ok(Expr::Function(_)) => index_column(table, column, pretty),
+            Ok(
+                Expr::Function(_)
+                | Expr::Ceil { .. }
+                | Expr::Floor { .. }
+                | Expr::Position { .. }
+                | Expr::Substring { .. }
+                | Expr::Trim { .. },
+            ) => index_column(table, column, pretty),
             Ok(Expr::Collate { .. }) => index_column(table, column, true),
             _ => format!("({})", index_column(table, column, pretty)),
         },

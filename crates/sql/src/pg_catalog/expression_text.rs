@@ -2,12 +2,14 @@
 //! and the conversions that it puts between types that an operator does not take as they are.
 //!
 //! `price > 0` of a `numeric` column is `(price > (0)::numeric)`. Tools compare such texts with those of a
-//! PostgreSQL server, and find changes where there are none if they differ. Only columns, constants and the
-//! functions of `RETURNS` have known types; where one is not known nothing is converted, which reads the
-//! same way back. Expressions of other forms are shown as they were written.
+//! PostgreSQL server, and find changes where there are none if they differ. Dumps are made of them, so a text must mean
+//! what its expression means: a type is either certain (`signatures`) or not known, and beside one that is not known nothing is
+//! converted. Expressions of other forms are shown as they were written.
 
+mod calls;
 mod forms;
 mod operators;
+mod signatures;
 #[cfg(test)]
 mod tests;
 
@@ -52,6 +54,14 @@ pub fn shown_constant(value: &str, sql_type: &SqlType) -> String {
     Part::constant(value, sql_type).text
 }
 
+/// The type without a modifier that only rounds or cuts. The fields of an interval also say what a bare number means.
+pub(super) fn read_as(sql_type: &SqlType) -> SqlType {
+    match sql_type {
+        SqlType::Interval(_) => sql_type.clone(),
+        other => other.without_typmod(),
+    }
+}
+
 fn written(text: &str, writer: &Writer<'_>) -> String {
     if syntax::sql_json::in_own_words(text).is_some() {
         return syntax::readable(text);
@@ -62,7 +72,7 @@ fn written(text: &str, writer: &Writer<'_>) -> String {
     match part {
         Some(part) if pretty => part.settled().text,
         Some(part) => writer.inside(part.settled(), Place::Operand),
-        None => text.to_string(),
+        None => syntax::readable(text),
     }
 }
 
@@ -99,6 +109,7 @@ enum Place {
 }
 
 /// A part of an expression, without parentheses around it.
+#[derive(Clone)]
 struct Part {
     text: String,
     kind: Kind,
@@ -115,6 +126,18 @@ impl Part {
             kind,
             sql_type: sql_type.into(),
             undecided: false,
+        }
+    }
+
+    fn null() -> Part {
+        Part::new(Kind::Simple, "NULL".into(), SqlType::Unknown)
+    }
+
+    /// The type by which an operator or a function is chosen for it.
+    fn given(&self) -> Option<SqlType> {
+        match self.undecided {
+            true => Some(SqlType::Unknown),
+            false => self.sql_type.as_ref().map(SqlType::without_typmod),
         }
     }
 
@@ -137,7 +160,7 @@ impl Part {
     /// `'value'::type`, the value in its type's own form.
     fn constant(value: &str, to: &SqlType) -> Part {
         let context = FormatContext::default();
-        let base = to.without_typmod();
+        let base = read_as(to);
         // 'now' and its like are read when they are used.
         let is_word_for_time = base.category() == 'D'
             && value.trim_start().starts_with(char::is_alphabetic)
@@ -232,15 +255,23 @@ impl Writer<'_> {
             false => Kind::Simple,
         };
         let inner = self.inside(part, Place::Operand);
-        // The type is a part of an empty array's constructor, and no conversion.
-        let text = match self.pretty || inner == "ARRAY[]" {
+        // The type is a part of an empty array's constructor and of NULL, and no conversion.
+        let text = match self.pretty || matches!(inner.as_str(), "ARRAY[]" | "NULL") {
             true => format!("{inner}::{}", type_name(to)),
             false => format!("({inner})::{}", type_name(to)),
         };
         Part::new(kind, text, to.clone())
     }
 
-    /// The same where PostgreSQL converts by itself: only to another type, whatever its modifier.
+    /// The part as an argument, of a type that may not be known.
+    fn taken(&self, part: Part, to: Option<&SqlType>) -> Part {
+        match to {
+            Some(to) => self.converted(part, to),
+            None => part.settled(),
+        }
+    }
+
+    /// A cast where PostgreSQL converts by itself: only to another type, whatever its modifier.
     fn converted(&self, part: Part, to: &SqlType) -> Part {
         // There are operators for both kinds of floats together.
         let float = |own: &SqlType| (own, to) == (&SqlType::Float4, &SqlType::Float8);

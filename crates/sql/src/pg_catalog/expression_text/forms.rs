@@ -1,28 +1,14 @@
-//! The text of each form of expression, and of calls.
+//! The text of each form of expression.
 
+use super::signatures::shared_type;
 use super::{Kind, Part, Place, Writer};
 use crate::ddl::quote_ident;
-use crate::functions::{ArgType, Registry};
+use crate::query::binder::unnested;
+use crate::query::literals::string_value;
 use crate::query::names::{fold, is_bare_function, object_name};
-use crate::query::overload::choose;
 use crate::query::predicates::symmetric_bound;
-use sqlparser::ast::{Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, Value};
+use sqlparser::ast::{AccessExpr, DataType, Expr, Subscript, TrimWhereField, Value};
 use types::SqlType;
-
-/// Functions that are used in definitions, with what they return.
-const RETURNS: &[(&str, SqlType)] = &[
-    ("btrim", SqlType::Text),
-    ("char_length", SqlType::Int4),
-    ("concat", SqlType::Text),
-    ("date_part", SqlType::Float8),
-    ("length", SqlType::Int4),
-    ("lower", SqlType::Text),
-    ("md5", SqlType::Text),
-    ("now", SqlType::TimestampTz(None)),
-    ("replace", SqlType::Text),
-    ("substr", SqlType::Text),
-    ("upper", SqlType::Text),
-];
 
 impl Writer<'_> {
     /// `None` for forms that are not known here.
@@ -64,12 +50,13 @@ impl Writer<'_> {
                     Ok(_) => Part::constant(digits, &SqlType::Int8),
                     Err(_) => simple(digits.clone(), SqlType::Numeric(None)),
                 },
-                string if let Some(text) = crate::query::literals::string_value(string) => Part {
+                string if let Some(text) = string_value(string) => Part {
                     text: text.to_owned(),
                     kind: Kind::Simple,
                     sql_type: None,
                     undecided: true,
                 },
+                Value::Null => Part::null(),
                 Value::Boolean(flag) => simple(flag.to_string(), SqlType::Bool),
                 _ => return None,
             },
@@ -78,21 +65,42 @@ impl Writer<'_> {
                 data_type,
                 format: None,
                 ..
-            } => self.cast(self.write(expr)?, &self.type_of(data_type)?),
+            } => match (unnested(expr), self.type_of(data_type)?) {
+                (Expr::Array(array), to @ SqlType::Array(_)) => {
+                    self.cast_array(&array.elem, &to)?
+                }
+                (_, to) => self.cast(self.write(expr)?, &to),
+            },
+            // Before a literal these two have no length.
+            Expr::TypedString(typed)
+                if !matches!(
+                    typed.data_type,
+                    DataType::Bit(None) | DataType::Char(None) | DataType::Character(None)
+                ) =>
+            {
+                Part::constant(
+                    string_value(&typed.value.value)?,
+                    &self.type_of(&typed.data_type)?,
+                )
+            }
             Expr::Interval(interval) if interval.leading_field.is_none() => {
                 self.cast(self.write(&interval.value)?, &SqlType::Interval(None))
             }
             Expr::Array(array) => {
-                let items = array
-                    .elem
-                    .iter()
-                    .map(|item| Some(self.write(item)?.among_texts()));
-                let items = items.collect::<Option<Vec<Part>>>()?;
-                let element = items.first().and_then(|first| first.sql_type.clone());
-                let items = items.into_iter().map(|item| self.inside(item, Place::List));
-                let text = format!("ARRAY[{}]", items.collect::<Vec<_>>().join(", "));
-                Part::new(Kind::Simple, text, element.map(SqlType::array_of))
+                let items = self.write_all(&array.elem)?;
+                let element = shared_type(&items);
+                self.array(items, element)
             }
+            Expr::Tuple(items) => {
+                let text = format!("ROW({})", self.list(self.write_all(items)?, None));
+                Part::new(Kind::Simple, text, None::<SqlType>)
+            }
+            Expr::Case {
+                operand,
+                conditions,
+                else_result,
+                ..
+            } => self.case(operand.as_deref(), conditions, else_result.as_deref())?,
             Expr::UnaryOp { op, expr } => self.unary(op, expr)?,
             Expr::BinaryOp { left, op, right } => self.binary(left, op, right)?,
             Expr::IsNull(inner) => self.test(inner, "IS NULL")?,
@@ -124,13 +132,23 @@ impl Writer<'_> {
                 left,
                 compare_op,
                 right,
-                is_some: false,
-            } => self.quantified(self.write(left)?, &format!("{compare_op} ANY"), right)?,
+                ..
+            } => self.quantified(
+                self.write(left)?,
+                &compare_op.to_string(),
+                "ANY",
+                self.write(right)?,
+            ),
             Expr::AllOp {
                 left,
                 compare_op,
                 right,
-            } => self.quantified(self.write(left)?, &format!("{compare_op} ALL"), right)?,
+            } => self.quantified(
+                self.write(left)?,
+                &compare_op.to_string(),
+                "ALL",
+                self.write(right)?,
+            ),
             Expr::Between {
                 expr,
                 negated,
@@ -187,9 +205,12 @@ impl Writer<'_> {
                     SqlType::Numeric(None),
                 )
             }
-            Expr::CompoundFieldAccess { root, .. } => {
+            Expr::CompoundFieldAccess { root, access_chain } => {
                 let root = self.write(root)?.sql_type;
-                let element = root.and_then(|root| root.element_type());
+                let is_index =
+                    |it: &AccessExpr| matches!(it, AccessExpr::Subscript(Subscript::Index { .. }));
+                let array = root.filter(|_| access_chain.iter().all(is_index));
+                let element = array.and_then(|it| it.element_type());
                 Part::new(Kind::Simple, expression.to_string(), element)
             }
             Expr::Collate { expr, collation } => {
@@ -197,6 +218,52 @@ impl Writer<'_> {
                 let sql_type = value.sql_type.clone();
                 let text = format!("{} COLLATE {collation}", self.inside(value, Place::Operand));
                 Part::new(Kind::Quantified, text, sql_type)
+            }
+            other => return self.special_call(other),
+        })
+    }
+
+    /// The functions that have a grammar of their own.
+    fn special_call(&self, expression: &Expr) -> Option<Part> {
+        Some(match expression {
+            Expr::Ceil { expr, .. } => self.call("ceil", vec![self.write(expr)?]),
+            Expr::Floor { expr, .. } => self.call("floor", vec![self.write(expr)?]),
+            Expr::Position { expr, r#in } => self.worded("position", [&**r#in, &**expr], |it| {
+                format!("POSITION(({}) IN ({}))", it[1], it[0])
+            })?,
+            Expr::Substring {
+                expr,
+                substring_from: Some(from),
+                substring_for,
+                special,
+                shorthand,
+            } => {
+                let all = [&**expr, &**from]
+                    .into_iter()
+                    .chain(substring_for.as_deref());
+                match (*shorthand, *special) {
+                    (true, _) => self.call("substr", self.write_all(all)?),
+                    (_, true) => self.call("substring", self.write_all(all)?),
+                    _ => self.worded("substring", all, |it| {
+                        format!("SUBSTRING({} FROM {})", it[0], it[1..].join(" FOR "))
+                    })?,
+                }
+            }
+            Expr::Trim {
+                expr,
+                trim_where,
+                trim_what,
+                trim_characters: None,
+            } => {
+                let side = trim_where.as_ref().unwrap_or(&TrimWhereField::Both);
+                let all = [&**expr].into_iter().chain(trim_what.as_deref());
+                self.worded("btrim", all, |it| match it {
+                    // The parser puts a blank where no characters are named.
+                    [value, what] if what != "' '::text" => {
+                        format!("TRIM({side} {what} FROM {value})")
+                    }
+                    _ => format!("TRIM({side} FROM {})", it[0]),
+                })?
             }
             // As it was written.
             other => Part::new(Kind::Quantified, other.to_string(), None::<SqlType>),
@@ -206,103 +273,5 @@ impl Writer<'_> {
     /// A column of that name comes first, as when the expression is analysed.
     fn means_function(&self, name: &str) -> bool {
         is_bare_function(name) && self.table.and_then(|it| it.column_position(name)).is_none()
-    }
-
-    fn function(&self, function: &Function) -> Option<Part> {
-        let mut path = object_name(&function.name);
-        let name = path.pop()?;
-        let schema = path.pop().filter(|schema| schema != "pg_catalog");
-        let returned = RETURNS.iter().find(|(known, _)| *known == name);
-        let returned = returned.map(|(_, returned)| returned.clone());
-        let plain = function.over.is_none() && function.filter.is_none();
-        let list = match &function.args {
-            FunctionArguments::List(list) if plain && list.clauses.is_empty() => list,
-            // CURRENT_DATE and its like.
-            FunctionArguments::None => {
-                return Some(Part::new(
-                    Kind::Simple,
-                    name.to_uppercase(),
-                    None::<SqlType>,
-                ));
-            }
-            _ => return None,
-        };
-        let mut arguments = Vec::with_capacity(list.args.len());
-        for argument in &list.args {
-            let FunctionArg::Unnamed(FunctionArgExpr::Expr(argument)) = argument else {
-                return None;
-            };
-            arguments.push(self.write(argument)?);
-        }
-        let first = arguments.first().and_then(|first| first.sql_type.clone());
-        // What their strings are converted to.
-        let (name, takes, returned) = match name.as_str() {
-            "coalesce" | "greatest" | "least" | "nullif" => {
-                let takes = first.as_ref().map(SqlType::without_typmod);
-                (name.to_uppercase(), takes, first)
-            }
-            "to_tsvector" if schema.is_none() && arguments.len() == 2 => {
-                if arguments[0].undecided {
-                    let text = format!("{}::regconfig", super::quoted(&arguments[0].text));
-                    arguments[0] = Part::new(Kind::Simple, text, None::<SqlType>);
-                }
-                (name.clone(), Some(SqlType::Text), None)
-            }
-            "current_time" | "current_timestamp" | "localtime" | "localtimestamp" | "row" => {
-                (name.to_uppercase(), None, None)
-            }
-            _ => {
-                if schema.is_none() {
-                    decide_texts(&name, &mut arguments);
-                }
-                // Beside a `citext`, a text would mean another function.
-                let is_citext = first
-                    .as_ref()
-                    .is_some_and(|it| types::packed::citext::CITEXT.is(it));
-                let takes = returned
-                    .as_ref()
-                    .filter(|_| !is_citext)
-                    .map(|_| SqlType::Text);
-                let path = schema.iter().chain([&name]).map(|part| quote_ident(part));
-                (path.collect::<Vec<_>>().join("."), takes, returned)
-            }
-        };
-        let arguments = arguments.into_iter().map(|argument| {
-            let argument = match (&takes, &argument.sql_type) {
-                (Some(takes), None) if argument.undecided => self.converted(argument, takes),
-                (Some(SqlType::Text), Some(SqlType::Varchar(_))) => {
-                    self.converted(argument, &SqlType::Text)
-                }
-                _ => argument.settled(),
-            };
-            self.inside(argument, Place::List)
-        });
-        let arguments: Vec<String> = arguments.collect();
-        let text = format!("{name}({})", arguments.join(", "));
-        Some(Part::new(Kind::Simple, text, returned))
-    }
-}
-
-/// Gives string constants their type where a built-in function takes them as `text`. The other arguments must fit it as they are:
-/// else the call may mean a user's function of that name.
-fn decide_texts(name: &str, arguments: &mut [Part]) {
-    let given = arguments.iter().map(|it| match it.undecided {
-        true => Some(SqlType::Unknown),
-        false => it.sql_type.clone(),
-    });
-    let Some(given) = given.collect::<Option<Vec<_>>>() else {
-        return;
-    };
-    let Ok(Some(chosen)) = choose(Registry::built_in().overloads(name), &given, false) else {
-        return;
-    };
-    let mut pairs = given.iter().zip(&chosen.arguments);
-    if !pairs.all(|(own, taken)| *own == SqlType::Unknown || own.same_base(taken)) {
-        return;
-    }
-    for (argument, taken) in arguments.iter_mut().zip(&chosen.function.arguments) {
-        if argument.undecided && matches!(taken, ArgType::Exact(SqlType::Text)) {
-            *argument = Part::constant(&argument.text, &SqlType::Text);
-        }
     }
 }

@@ -1,12 +1,15 @@
 //! The text of operators, with the conversions that PostgreSQL puts around their operands.
 
+use super::signatures::{Signature, shared_type};
 use super::{Kind, Part, Place, Writer};
+use crate::query::binder::unnested;
 use sqlparser::ast::{BinaryOperator, Expr, UnaryOperator};
+use std::ops::ControlFlow;
 use types::SqlType;
 
 impl Writer<'_> {
     pub(super) fn distinct(&self, left: &Expr, right: &Expr) -> Option<Part> {
-        let (left, right) = self.alike(self.write(left)?, self.write(right)?);
+        let (left, right, _) = self.operands(self.write(left)?, "=", self.write(right)?);
         let (left, right) = (
             self.inside(left, Place::Operand),
             self.inside(right, Place::Operand),
@@ -15,15 +18,19 @@ impl Writer<'_> {
         Some(Part::new(Kind::Test, text, SqlType::Bool))
     }
 
-    /// Both sides of a comparison.
-    fn alike(&self, left: Part, right: Part) -> (Part, Part) {
-        match common_type(&left, &right) {
-            Some(common) => (
-                self.converted(left, &common),
-                self.converted(right, &common),
-            ),
-            None => (left.settled(), right.settled()),
-        }
+    /// Both sides as an operator takes them, and the type that it returns.
+    pub(super) fn operands(
+        &self,
+        left: Part,
+        operator: &str,
+        right: Part,
+    ) -> (Part, Part, Option<SqlType>) {
+        let signature = Signature::of_operator(left.given(), operator, right.given());
+        (
+            self.taken(left, signature.takes(0)),
+            self.taken(right, signature.takes(1)),
+            signature.returns,
+        )
     }
 
     pub(super) fn test(&self, inner: &Expr, words: &str) -> Option<Part> {
@@ -52,11 +59,11 @@ impl Writer<'_> {
                 Part::new(Kind::Not, format!("NOT {operand}"), SqlType::Bool)
             }
             UnaryOperator::Minus => match &operand.sql_type {
-                Some(own) if operand.text.parse::<f64>().is_ok() => {
+                Some(own) if operand.text.parse::<f64>().is_ok_and(f64::is_finite) => {
                     Part::constant(&format!("-{}", operand.text), own)
                 }
-                own => {
-                    let own = own.clone();
+                _ => {
+                    let own = operand.given();
                     let operand = self.inside(operand, Place::Operand);
                     Part::new(Kind::Operator, format!("- {operand}"), own)
                 }
@@ -76,7 +83,7 @@ impl Writer<'_> {
                         Some(SqlType::Float8),
                     ),
                     false => {
-                        let own = operand.sql_type.clone();
+                        let own = operand.given();
                         (operand, own)
                     }
                 };
@@ -99,16 +106,27 @@ impl Writer<'_> {
             BinaryOperator::PGCustomBinaryOperator(parts) if parts.len() == 1 => {
                 return self.operator(left, &parts[0], right);
             }
+            BinaryOperator::Overlaps
+                if let (Expr::Tuple(left), Expr::Tuple(right)) = (left, right) =>
+            {
+                let (left, right) = (self.write_all(left)?, self.write_all(right)?);
+                let text = format!(
+                    "({}) OVERLAPS ({})",
+                    self.list(left, None),
+                    self.list(right, None)
+                );
+                return Some(Part::new(Kind::Quantified, text, SqlType::Bool));
+            }
             other => return self.operator(left, &other.to_string(), right),
         };
         // What was written in one row is one condition.
         let mut parts = vec![self.write(right)?];
-        let mut rest = outside_parentheses(left);
+        let mut rest = unnested(left);
         while let Expr::BinaryOp { left, op, right } = rest
             && op == operator
         {
             parts.push(self.write(right)?);
-            rest = outside_parentheses(left);
+            rest = unnested(left);
         }
         parts.push(self.write(rest)?);
         parts.reverse();
@@ -116,130 +134,83 @@ impl Writer<'_> {
     }
 
     pub(super) fn operator(&self, left: &Expr, written: &str, right: &Expr) -> Option<Part> {
-        let (left, right) = (self.write(left)?, self.write(right)?);
-        let qualified = written.strip_suffix(')').and_then(|it| it.rsplit_once('.'));
-        let operator = qualified.map_or(written, |(_, symbol)| symbol);
-        let kind = match operator {
-            _ if qualified.is_some() => Kind::Operator,
+        Some(self.applied(self.write(left)?, written, self.write(right)?))
+    }
+
+    fn applied(&self, left: Part, written: &str, right: Part) -> Part {
+        let kind = match written {
             "+" | "-" => Kind::Sum,
             "*" | "/" | "%" => Kind::Product,
             _ => Kind::Operator,
         };
-        let calculates = kind != Kind::Operator;
-        let compares = matches!(operator, "=" | "<>" | "<" | ">" | "<=" | ">=");
-        let matches = matches!(
-            operator,
-            "~~" | "!~~" | "~~*" | "!~~*" | "~" | "!~" | "~*" | "!~*"
-        );
-        let contains = matches!(operator, "@>" | "<@" | "&&");
-        let common = match (
-            compares || calculates || contains,
-            matches || operator == "||",
-        ) {
-            (true, _) => common_type(&left, &right),
-            (_, true) if is_text(&left) && is_text(&right) => Some(SqlType::Text),
-            _ => None,
-        };
-        // Members of JSON are named by text.
-        let right = match operator {
-            "->" | "->>" | "?" => right.among_texts(),
-            _ => right,
-        };
-        let returned = match calculates {
-            true => common.clone().or_else(|| left.sql_type.clone()),
-            false if compares || matches || contains => Some(SqlType::Bool),
-            false => common.clone(),
-        };
-        let (left, right) = match &common {
-            Some(common) => (self.converted(left, common), self.converted(right, common)),
-            None => (left.settled(), right.settled()),
-        };
-        let place = |first| match calculates {
-            true => Place::Calculation {
+        let place = |first| match kind {
+            Kind::Operator => Place::Operand,
+            _ => Place::Calculation {
                 sum: kind == Kind::Sum,
                 first,
             },
-            false => Place::Operand,
         };
+        let (left, right, returns) = self.operands(left, written, right);
         let (left, right) = (
             self.inside(left, place(true)),
             self.inside(right, place(false)),
         );
-        Some(Part::new(
-            kind,
-            format!("{left} {written} {right}"),
-            returned,
-        ))
+        Part::new(kind, format!("{left} {written} {right}"), returns)
     }
 
     /// `value = ANY (array)`; the array stands in parentheses.
-    pub(super) fn quantified(&self, value: Part, operator: &str, array: &Expr) -> Option<Part> {
-        let array = self.write(array)?.settled().text;
-        let value = self.inside(value.settled(), Place::Operand);
-        Some(Part::new(
-            Kind::Quantified,
-            format!("{value} {operator} ({array})"),
-            SqlType::Bool,
-        ))
-    }
-
-    pub(super) fn in_list(&self, value: &Expr, list: &[Expr], negated: bool) -> Option<Part> {
-        let value = self.write(value)?;
-        let element = value.sql_type.as_ref()?.without_typmod();
-        let items = list.iter().map(|item| {
-            let item = self.converted(self.write(item)?, &element);
-            Some(self.inside(item, Place::List))
-        });
-        let items = items.collect::<Option<Vec<String>>>()?;
-        let text = format!("ARRAY[{}]", items.join(", "));
-        let array = Part::new(Kind::Simple, text, SqlType::array_of(element.clone()));
-        let (value, array) = match element {
-            SqlType::Varchar(_) => (
-                self.converted(value, &SqlType::Text),
-                self.cast(array, &SqlType::array_of(SqlType::Text)),
-            ),
-            _ => (value, array),
+    pub(super) fn quantified(&self, value: Part, operator: &str, word: &str, array: Part) -> Part {
+        let element = match array.given() {
+            Some(SqlType::Unknown) => Some(SqlType::Unknown),
+            other => other.and_then(|it| it.element_type()),
         };
-        let operator = if negated { "<> ALL" } else { "= ANY" };
-        let value = self.inside(value, Place::Operand);
-        Some(Part::new(
+        let signature = Signature::of_operator(value.given(), operator, element);
+        let whole = signature.takes(1).cloned().map(SqlType::array_of);
+        let array = self.taken(array, whole.as_ref()).text;
+        let value = self.inside(self.taken(value, signature.takes(0)), Place::Operand);
+        Part::new(
             Kind::Quantified,
-            format!("{value} {operator} ({})", array.text),
+            format!("{value} {operator} {word} ({array})"),
             SqlType::Bool,
-        ))
+        )
+    }
+
+    /// Several items without columns make an array. The others are compared one by one.
+    pub(super) fn in_list(&self, value: &Expr, list: &[Expr], negated: bool) -> Option<Part> {
+        let (operator, word, joint) = match negated {
+            true => ("<>", "ALL", Kind::And),
+            false => ("=", "ANY", Kind::Or),
+        };
+        let value = self.write(value)?;
+        let (mut singles, constants): (Vec<&Expr>, Vec<&Expr>) =
+            list.iter().partition(|it| has_column(it));
+        let mut tests = Vec::new();
+        if constants.len() > 1 && !value.given()?.is_array() {
+            let items = self.write_all(constants)?;
+            let element = shared_type([&value].into_iter().chain(&items))?;
+            tests.push(self.quantified(
+                value.clone(),
+                operator,
+                word,
+                self.array(items, Some(element)),
+            ));
+        } else {
+            singles = Vec::from_iter(list);
+        }
+        for item in self.write_all(singles)? {
+            tests.push(self.applied(value.clone(), operator, item));
+        }
+        match tests.len() {
+            1 => tests.pop(),
+            _ => Some(self.condition(joint, tests)),
+        }
     }
 }
 
-fn outside_parentheses(mut expression: &Expr) -> &Expr {
-    while let Expr::Nested(inner) = expression {
-        expression = inner;
-    }
-    expression
-}
-
-fn is_text(part: &Part) -> bool {
-    part.undecided || part.sql_type.as_ref().is_some_and(SqlType::is_string)
-}
-
-/// The type that both sides of an operator are converted to; `None`: they stay as they are.
-fn common_type(left: &Part, right: &Part) -> Option<SqlType> {
-    let (a, b) = match (&left.sql_type, &right.sql_type) {
-        (Some(a), Some(b)) => (a.without_typmod(), b.without_typmod()),
-        (Some(known), None) if right.undecided => (known.without_typmod(), known.without_typmod()),
-        (None, Some(known)) if left.undecided => (known.without_typmod(), known.without_typmod()),
-        _ => return None,
-    };
-    let float = |t: &SqlType| matches!(t, SqlType::Float4 | SqlType::Float8);
-    match (&a, &b) {
-        (SqlType::Char(_), SqlType::Char(_)) => Some(a),
-        _ if a.is_string() && b.is_string() => Some(SqlType::Text),
-        _ if a == b => Some(a),
-        // There are operators for these pairs.
-        _ if a.is_integer() && b.is_integer() || float(&a) && float(&b) => None,
-        _ if a.is_numeric() && b.is_numeric() => Some(match float(&a) || float(&b) {
-            true => SqlType::Float8,
-            false => SqlType::Numeric(None),
-        }),
-        _ => None,
-    }
+fn has_column(expression: &Expr) -> bool {
+    let found = syntax::walk::expressions(expression, |part| match part {
+        Expr::Identifier(_) | Expr::CompoundIdentifier(_) => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    });
+    found.is_break()
 }
