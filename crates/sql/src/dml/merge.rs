@@ -17,16 +17,18 @@ use super::join_search::{JoinSearch, second_time};
 use super::permission::Guard;
 use super::permission::target_item;
 use super::returning::select;
-use super::updatable::{BASE, columns, quoted};
+use super::updatable::merged::{MERGED_ROW, MergedView, has_rules};
+use super::updatable::{BASE, base_columns, columns, named_relation, quoted};
 use super::writer::Writer;
 use super::writer::ahead::ROWS_AHEAD;
 use super::{DmlPlan, DmlResult, Work, adopt, change, highest_parameter, is_default};
 use crate::access::{Privileges, policy};
+use crate::catalog::Relation;
 use crate::catalog::descriptor::Table;
 use crate::query::Runtime;
 use crate::query::binder::unnested;
 use crate::query::in_order::runs_before;
-use crate::query::names::fold;
+use crate::query::names::{fold, object_name};
 use crate::query::permission::Mark;
 use crate::query::planner::{AnalyzedQuery, Planner};
 use crate::walk::Walk;
@@ -36,7 +38,7 @@ use sqlparser::ast::{self, Expr, MergeAction, MergeClauseKind, SelectItem};
 use std::collections::BTreeSet;
 use txn::kv::LockMode;
 use types::routine::Event;
-use types::{Datum, Error, Result, Row, SqlState, SqlType};
+use types::{Datum, Error, Result, Row, SqlType};
 
 pub(super) struct Merge {
     query: AnalyzedQuery,
@@ -57,6 +59,8 @@ const SOURCED: &str = "\u{1}sourced";
 struct Join<'a> {
     planner: &'a Planner<'a>,
     table: &'a Table,
+    /// The statement names this, and not the table.
+    view: Option<&'a MergedView<'a>>,
     /// Target and source as the statement names them.
     from: [ast::TableWithJoins; 2],
     /// The target's columns as the join has them.
@@ -103,6 +107,16 @@ fn alone(relation: &ast::TableFactor) -> ast::TableWithJoins {
     }
 }
 
+/// `None`: DO NOTHING.
+fn event_of(clause: &ast::MergeClause) -> Option<Event> {
+    match &clause.action {
+        MergeAction::Update(update) if update.assignments.is_empty() => None,
+        MergeAction::Update(_) => Some(Event::Update),
+        MergeAction::Delete { .. } => Some(Event::Delete),
+        MergeAction::Insert(_) => Some(Event::Insert),
+    }
+}
+
 pub(super) fn plan(
     planner: &Planner<'_>,
     merge: &ast::Merge,
@@ -110,37 +124,47 @@ pub(super) fn plan(
 ) -> Result<DmlPlan> {
     let named = alone(&merge.table);
     let (name, alias) = change::target_relation(&named)?;
-    let table = match super::target_table(planner, name, Event::Update) {
-        Ok(table) if planner.catalog.view(table.oid).is_none() => table,
-        Err(error) if error.state != SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE => {
-            return Err(error);
+    let view = match named_relation(planner, name) {
+        Some((Relation::View(view), _)) => {
+            let events = Vec::from_iter(merge.clauses.iter().filter_map(event_of));
+            Some(MergedView::of(planner, view, &events)?)
         }
-        _ => return Err(Error::unsupported("MERGE into a view")),
+        _ => None,
     };
+    let below = view.as_ref().map(|it| (it.planner(), it.table()));
+    // The actions name the view, and go through it themselves.
+    let action_planner = planner;
+    let (planner, stored) = match &below {
+        Some((planner, table)) => (planner, change::target_relation(table)?.0),
+        None => (planner, name),
+    };
+    let table = super::target_table(planner, stored, Event::Update)?;
     if table.rules.iter().any(|it| it.is_enabled) {
-        let message = format!("cannot execute MERGE on relation \"{}\"", table.name);
-        return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-            .detail("MERGE is not supported for relations with rules."));
+        return Err(has_rules(&table.name));
     }
-    let (set, target) = PreparedSet::with_target(planner, &table, syntax::is_only(name))?;
+    let (set, target) = PreparedSet::with_target(planner, &table, syntax::is_only(stored))?;
     let own = highest_parameter(merge)
         .min(usize::from(u16::MAX))
         .max(declared.len());
     declared.resize(own, None);
-    let shown = target_item(
-        planner.catalog,
-        &table,
-        &alias.map_or_else(|| table.name.clone(), fold),
-    );
+    let alias = alias
+        .map(fold)
+        .or_else(|| object_name(name).pop())
+        .unwrap_or_default();
+    let shown = match &view {
+        Some(view) => view.item(&alias),
+        None => target_item(planner.catalog, &table, &alias),
+    };
     let mut join = Join {
         planner,
         table: &table,
+        view: view.as_ref(),
         from: [shown, alone(&merge.source)],
         columns: Vec::new(),
         items: Vec::new(),
         declared: declared.clone(),
     };
-    let (from, identity) = join.relations(&target, merge, syntax::is_only(name))?;
+    let (from, identity) = join.relations(&target, merge, syntax::is_only(stored))?;
     let choice = join.choice(&merge.clauses)?;
     let changes = merge
         .clauses
@@ -150,9 +174,7 @@ pub(super) fn plan(
     let changes = changes.collect::<Result<Vec<_>>>()?;
     if changes.iter().any(Option::is_none) {
         // DO NOTHING, too, tells whether there are rows.
-        planner
-            .rights()
-            .require_columns(table.object(), Privileges::SELECT, &[])?;
+        join.require_select(None)?;
     }
     let returned = join.returning(&target, merge.output.as_ref(), declared)?;
     let query = select(join.items, vec![from], None)?;
@@ -194,7 +216,7 @@ pub(super) fn plan(
     let actions = changes.iter().map(|change| {
         change
             .as_ref()
-            .map(|change| super::plan_part(planner, change, &mut types))
+            .map(|change| super::plan_part(action_planner, change, &mut types))
             .transpose()
     });
     let mut actions = actions.collect::<Result<Vec<_>>>()?;
@@ -241,6 +263,15 @@ pub(super) fn plan(
 }
 
 impl Join<'_> {
+    /// Checks that a column of the target may be read; `None`: any.
+    fn require_select(&self, position: Option<usize>) -> Result<()> {
+        if let Some(view) = self.view {
+            return view.require_select(position);
+        }
+        let rights = self.planner.rights();
+        rights.require_columns(self.table.object(), Privileges::SELECT, position.as_slice())
+    }
+
     /// An expression that may name the target, as the join has it. For a row without a match in the source, it may name nothing else.
     fn over_both(&self, expr: &Expr, kind: MergeClauseKind) -> Result<Expr> {
         let from = match kind {
@@ -256,11 +287,7 @@ impl Join<'_> {
             &[],
             &self.declared,
         )? {
-            self.planner.rights().require_columns(
-                self.table.object(),
-                Privileges::SELECT,
-                &[position],
-            )?;
+            self.require_select(Some(position))?;
         }
         Ok(expr)
     }
@@ -284,13 +311,14 @@ impl Join<'_> {
                 .columns()
                 .map(|at| SelectItem::UnnamedExpr(Expr::Identifier(hidden(at)))),
         );
-        for (_, column) in self.table.live_columns() {
+        let shown = match self.view {
+            Some(view) => view.columns().to_vec(),
+            None => base_columns(self.table),
+        };
+        for (name, value) in shown {
             self.columns
-                .push((column.name.clone(), Expr::Identifier(hidden(items.len()))));
-            items.push(SelectItem::UnnamedExpr(Expr::CompoundIdentifier(vec![
-                quoted(BASE),
-                quoted(&column.name),
-            ])));
+                .push((name, Expr::Identifier(hidden(items.len()))));
+            items.push(SelectItem::UnnamedExpr(value));
         }
         let columns = (0..items.len())
             .map(|at| ast::TableAliasColumnDef {
@@ -306,7 +334,10 @@ impl Join<'_> {
         });
         let relation = ast::TableFactor::Derived {
             lateral: false,
-            subquery: Box::new(select(items, vec![stored], None)?),
+            subquery: Box::new(match self.view {
+                Some(view) => view.rows(items, stored)?,
+                None => select(items, vec![stored], None)?,
+            }),
             alias,
             sample: None,
         };
@@ -389,11 +420,12 @@ impl Join<'_> {
         at: usize,
     ) -> Result<Option<ast::Statement>> {
         let action = &clause.action;
-        let text = match action {
-            MergeAction::Update(update) if update.assignments.is_empty() => return Ok(None),
-            MergeAction::Update(_) => format!("UPDATE {name} SET a = 1 WHERE CURRENT OF merged"),
-            MergeAction::Delete { .. } => format!("DELETE FROM {name} WHERE CURRENT OF merged"),
-            MergeAction::Insert(_) => format!("INSERT INTO {name} DEFAULT VALUES"),
+        let row = quoted(MERGED_ROW);
+        let text = match event_of(clause) {
+            None => return Ok(None),
+            Some(Event::Update) => format!("UPDATE {name} SET a = 1 WHERE CURRENT OF {row}"),
+            Some(Event::Insert) => format!("INSERT INTO {name} DEFAULT VALUES"),
+            Some(_) => format!("DELETE FROM {name} WHERE CURRENT OF {row}"),
         };
         let syntax::Statement::Change(mut change) = syntax::Statement::parse(&text)? else {
             return Err(Error::internal("a change that is none"));
@@ -529,11 +561,14 @@ impl Merge {
                 .chain(key.map(Datum::Bytea))
                 .collect();
             writer.guard = action.guard.as_ref().map(|guard| (guard, runtime));
-            let done = match &action.work {
+            let mut done = match &action.work {
                 Work::Insert(insert) => insert.run(action, writer, runtime, &all).await?,
                 Work::Change(change) => change.run(action, writer, runtime, &all).await?,
                 Work::Merge(_) => return Err(Error::internal("a MERGE as the action of another")),
             };
+            action
+                .check_views(&mut done, writer.txn, writer.ctx, runtime)
+                .await?;
             let Some([old, new]) = &done.merged else {
                 result.affected += done.affected;
                 continue;

@@ -270,14 +270,8 @@ impl DmlPlan {
             Work::Merge(merge) => Box::pin(merge.run(self, &mut writer, runtime, params)).await?,
             Work::Change(change) => change.run(self, &mut writer, runtime, params).await?,
         };
-        if let Some(checks) = &self.view_checks {
-            for row in std::mem::take(&mut result.unchecked) {
-                ctx.pace().await?;
-                let _loan = ctx.lend(writer.txn);
-                if let Some(Some(view)) = Box::pin(checks.unmet(&row, ctx, runtime)).await? {
-                    return Err(violations::check_option(&self.target, view, &row, ctx));
-                }
-            }
+        if self.view_checks.is_some() {
+            Box::pin(self.check_views(&mut result, writer.txn, ctx, runtime)).await?;
         }
         // Actions of foreign keys are subject to no policies.
         writer.guard = None;
@@ -293,6 +287,27 @@ impl DmlPlan {
             Box::pin(result.finish_returning(returned, txn, ctx, runtime, params)).await?;
         }
         Ok(result)
+    }
+
+    /// WITH CHECK OPTION, for the rows that it has written.
+    async fn check_views(
+        &self,
+        result: &mut DmlResult,
+        txn: &mut Transaction,
+        ctx: &StatementContext,
+        runtime: &Runtime,
+    ) -> Result<()> {
+        let Some(checks) = &self.view_checks else {
+            return Ok(());
+        };
+        for row in std::mem::take(&mut result.unchecked) {
+            ctx.pace().await?;
+            let _loan = ctx.lend(txn);
+            if let Some(Some(view)) = Box::pin(checks.unmet(&row, ctx, runtime)).await? {
+                return Err(violations::check_option(&self.target, view, &row, ctx));
+            }
+        }
+        Ok(())
     }
 
     /// Adds what RETURNING gives for a written row.

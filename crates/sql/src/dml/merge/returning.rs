@@ -3,10 +3,10 @@
 use super::{Join, alone, one_row};
 use crate::dml::highest_parameter;
 use crate::dml::images::{Images, relation_names};
-use crate::dml::permission::returns_target;
+use crate::dml::permission::{returns_target, target_item};
 use crate::dml::prepared::Prepared;
 use crate::dml::returning::{Clause, Returning, select};
-use crate::dml::updatable::quoted;
+use crate::dml::updatable::{BASE, quoted};
 use crate::query::names::{fold, object_name, output_name};
 use sqlparser::ast::{self, Expr, SelectItem};
 use std::ops::ControlFlow;
@@ -45,7 +45,7 @@ impl Join<'_> {
         let Some(ast::OutputClause::Returning { select_items, .. }) = output else {
             return Ok(None);
         };
-        let (planner, relation) = (self.planner, &self.from[0].relation);
+        let planner = self.planner;
         let (_, alias) = crate::dml::change::target_relation(&self.from[0])?;
         let alias = alias.map(fold).unwrap_or_default();
         let items = self.spelled_out(select_items, &alias)?;
@@ -53,6 +53,14 @@ impl Join<'_> {
             self.from[1].clone(),
             alone(&one_row("''::text", ACTION, ACTION)?),
         ];
+        let (items, alias) = match self.view {
+            Some(view) => (
+                view.returning(items, alias, &from, declared)?,
+                BASE.to_owned(),
+            ),
+            None => (items, alias),
+        };
+        let relation = &target_item(planner.catalog, self.table, &alias).relation;
         let relations = || relation_names(planner, &alias, &from, declared);
         let (images, own) = Images::of(&items, relations)?;
         let clause = Clause {

@@ -227,6 +227,15 @@ fn nested(expr: Expr) -> Expr {
     Expr::Nested(Box::new(expr))
 }
 
+/// The columns of a table that is called [`BASE`].
+pub(in crate::dml) fn base_columns(table: &Table) -> Vec<(String, Expr)> {
+    let value = |name: &str| Expr::CompoundIdentifier(vec![quoted(BASE), quoted(name)]);
+    let columns = table.live_columns();
+    columns
+        .map(|(_, it)| (it.name.clone(), value(&it.name)))
+        .collect()
+}
+
 impl Flat {
     pub fn of(planner: &Planner<'_>, view: &Arc<View>, event: Event) -> Result<Flat> {
         let (mut views, mut next) = (Vec::new(), Arc::clone(view));
@@ -255,14 +264,8 @@ impl Flat {
                 }
             }
         };
-        let columns = table.live_columns().map(|(_, column)| {
-            (
-                column.name.clone(),
-                Expr::CompoundIdentifier(vec![quoted(BASE), quoted(&column.name)]),
-            )
-        });
         let mut flat = Flat {
-            columns: columns.collect(),
+            columns: base_columns(&table),
             table,
             only: views.last().is_some_and(|(_, simple)| simple.only),
             defaults: Default::default(),

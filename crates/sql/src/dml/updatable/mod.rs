@@ -10,6 +10,7 @@
 pub(super) mod columns;
 mod defaults;
 mod flat;
+pub(super) mod merged;
 
 use super::DmlPlan;
 use super::images::{Images, relation_names};
@@ -21,7 +22,7 @@ use crate::query::names::{fold, object_name, output_name};
 use crate::query::planner::Planner;
 use flat::Flat;
 pub(crate) use flat::updatable_columns;
-pub(super) use flat::{not_updatable, transplanted};
+pub(super) use flat::{base_columns, not_updatable, transplanted};
 use sqlparser::ast::{self, Expr, Ident, SelectItem};
 use types::routine::{Event, Timing};
 use types::{Error, Result, SqlState, SqlType};
@@ -132,12 +133,21 @@ pub(super) fn named_target(
         ),
         _ => return None,
     };
+    let (found, own) = named_relation(planner, name)?;
+    Some((found, alias.map_or(own, fold), event))
+}
+
+/// What the name of a target means, and its last part.
+pub(super) fn named_relation(
+    planner: &Planner<'_>,
+    name: &ast::ObjectName,
+) -> Option<(Relation, String)> {
     let mut path = object_name(name);
     let (name, schema) = (path.pop()?, path.pop());
     let path = &planner.settings.search_path;
     let found =
         super::naming_rights(planner).relation(planner.database, path, schema.as_deref(), &name);
-    Some((found.ok()?, alias.map_or(name, fold), event))
+    Some((found.ok()?, name))
 }
 
 /// Rewrites the clauses of a statement on a view.
@@ -258,8 +268,10 @@ impl Through<'_> {
     }
 
     fn search(&self, condition: &mut Option<Expr>, from: &[ast::TableWithJoins]) -> Result<()> {
-        if syntax::current_of(condition.as_ref()).is_some() {
-            return Err(Error::unsupported("WHERE CURRENT OF on a view"));
+        match syntax::current_of(condition.as_ref()).as_deref() {
+            Some(merged::MERGED_ROW) => return Ok(()),
+            Some(_) => return Err(Error::unsupported("WHERE CURRENT OF on a view")),
+            None => {}
         }
         if let Some(own) = condition {
             self.expression(own, from)?;
