@@ -110,6 +110,11 @@ impl Outbox {
         let xmin = ids(self.checked(node.run(&mut None, sql).await)?);
         let all = ids(self.checked(node.run(&mut None, "SELECT id FROM events").await)?);
         self.deliver(node).await?;
+        let given = Vec::from_iter(self.notes.lock().books.given.iter().copied());
+        let sql = format!(
+            "SELECT id FROM unnest(ARRAY{given:?}::int8[]) id WHERE txid_status(id) = 'committed'"
+        );
+        let committed = ids(self.checked(node.run(&mut None, &sql).await)?);
         let mut notes = self.notes.lock();
         if xmin.last() <= notes.books.given.last() {
             notes.state = format!("xmin stays at {xmin:?}");
@@ -117,7 +122,8 @@ impl Outbox {
         }
         let missed = &all - &notes.books.delivered;
         notes.verdict.get_or_insert(match missed.is_empty() {
-            true => Ok(()),
+            true if committed == all => Ok(()),
+            true => Err(format!("with a wrong status: {:?}", &committed ^ &all)),
             false => Err(format!("never delivered: {missed:?}")),
         });
         Some(())

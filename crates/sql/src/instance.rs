@@ -127,6 +127,8 @@ pub struct StartupParams {
     pub options: Vec<(String, String)>,
     pub client_addr: Option<std::net::SocketAddr>,
     pub encryption: Option<Encryption>,
+    /// `method:identity`, as the client has proved it. `None`: it is trusted.
+    pub system_user: Option<String>,
     /// `replication=database`: the session takes the commands of [`crate::session::replication`] beside SQL.
     pub replicates: bool,
 }
@@ -367,7 +369,12 @@ impl Instance {
         };
         let shared = Arc::new(SessionShared::new(self, settings));
         let now = self.env.clock.wall_micros();
-        *shared.activity.lock() = Activity::new(params.client_addr, params.encryption, now);
+        *shared.activity.lock() = Activity::new(
+            params.client_addr,
+            params.encryption,
+            params.system_user,
+            now,
+        );
         let entry = SessionEntry {
             secret: identity.secret,
             role: role.oid,

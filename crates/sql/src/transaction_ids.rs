@@ -23,15 +23,17 @@ mod sweeper;
 
 use crate::catalog::descriptor::{ObjectId, Sequence};
 use crate::catalog::sequences::batches::Request;
+use crate::cluster::require_version;
 use crate::instance::Instance;
 use parking_lot::Mutex;
-use register::Register;
+use register::{Register, Status};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 use txn::{Coordinator, Transaction};
 use types::env::Env;
 use types::packed::id_snapshot::IdSnapshot;
-use types::{Error, Release, Result, SqlType, Timestamp};
+use types::{Error, Release, Result, SqlState, SqlType, Timestamp};
 
 /// Of the sequence, which is in no catalog: that of the type `xid8`.
 const COUNTER_OID: ObjectId = 5069;
@@ -39,6 +41,8 @@ const COUNTER_OID: ObjectId = 5069;
 const LAST_ID: i64 = (1 << 53) - 1;
 /// See [`Request::expected`]. Reservations grow to some 500 ids, of which those that a lost lease skips count as running for seconds.
 const EXPECTED_IDS: usize = 8;
+/// Between two looks at a rollback that is being written, which takes one commit.
+const ENDING_POLL: Duration = Duration::from_millis(1);
 
 /// One per instance.
 pub(crate) struct TransactionIds {
@@ -48,6 +52,8 @@ pub(crate) struct TransactionIds {
     counter: OnceLock<Arc<Sequence>>,
     /// Those of this gateway's transactions.
     running: Mutex<BTreeSet<u64>>,
+    /// Those of them that are rolled back, until the register says so.
+    ending: Mutex<BTreeSet<u64>>,
     /// At the sweeper: for how many rounds no gateway has spoken for an id.
     silences: Mutex<BTreeMap<u64, u32>>,
 }
@@ -67,6 +73,7 @@ impl TransactionIds {
             env,
             counter: OnceLock::new(),
             running: Mutex::default(),
+            ending: Mutex::default(),
             silences: Mutex::default(),
         })
     }
@@ -113,6 +120,37 @@ impl TransactionIds {
 }
 
 impl Instance {
+    /// `pg_xact_status`. `None`: the id is too old.
+    async fn transaction_status(&self, id: u64) -> Result<Option<&'static str>> {
+        let cluster = self.cluster.get().cloned();
+        require_version(cluster, Release::V0_2, "the status of a transaction").await?;
+        let ids = &self.transaction_ids;
+        ids.counter().await?;
+        // A client that was told of a rollback does not see it in progress.
+        while ids.ending.lock().contains(&id) {
+            ids.env.clock.sleep(ENDING_POLL).await;
+        }
+        let runs_here = ids.running.lock().contains(&id);
+        let status = ids.register.status(id).await?;
+        // The end of a new id also shows the sweeper this one, if its gateway is lost.
+        if status == Status::Ahead
+            && !runs_here
+            && self
+                .new_transaction_id()
+                .await?
+                .is_none_or(|new| new.id <= id)
+        {
+            let message = format!("transaction ID {id} is in the future");
+            return Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        }
+        Ok(match status {
+            Status::Committed => Some("committed"),
+            Status::Aborted => Some("aborted"),
+            Status::Running | Status::Ahead => Some("in progress"),
+            Status::Forgotten => None,
+        })
+    }
+
     /// An id above all that were given before this call, at any node. `None` while nodes of release 0.1 may run, which neither serve
     /// the counter nor sweep.
     pub(crate) async fn new_transaction_id(&self) -> Result<Option<RunningId>> {
@@ -143,7 +181,7 @@ impl Instance {
 impl RunningId {
     /// Ends the id of a transaction without writes, and waits for that.
     pub async fn end(mut self) -> Result<()> {
-        self.ids.register.end_alone(self.id).await?;
+        self.ids.register.end_alone(self.id, true).await?;
         self.is_settled = true;
         Ok(())
     }
@@ -154,8 +192,12 @@ impl Drop for RunningId {
         self.ids.running.lock().remove(&self.id);
         if !self.is_settled {
             let (ids, id) = (Arc::clone(&self.ids), self.id);
-            // If this fails, the sweeper ends it.
-            let end = async move { drop(ids.register.end_alone(id).await) };
+            ids.ending.lock().insert(id);
+            let end = async move {
+                // If this fails, the sweeper ends it.
+                let _ = ids.register.end_alone(id, false).await;
+                ids.ending.lock().remove(&id);
+            };
             self.ids.env.spawn.spawn("transaction id", Box::pin(end));
         }
     }

@@ -196,6 +196,7 @@ impl Console {
             options: vec![("DateStyle".to_owned(), "ISO".to_owned())],
             client_addr: Some(visitor.address),
             encryption: visitor.encryption.clone(),
+            system_user: (!visitor.is_trusted(&self.server)).then(|| format!("password:{user}")),
             ..StartupParams::default()
         });
         Ok((connecting.await?, slot))

@@ -11,12 +11,12 @@ use sql::access::md5_password;
 use sql::instance::StartupParams;
 use types::{Error, Result, SqlState};
 
-/// `Ok(false)`: the client has left instead.
+/// Sets the client's `system_user`. `Ok(false)`: the client has left instead.
 pub async fn authenticate<S: Transport>(
     io: &mut Io<S>,
     server: &WireServer,
     tls: Option<&Tls>,
-    client: &StartupParams,
+    client: &mut StartupParams,
 ) -> Result<bool> {
     let (user, peer) = (client.user.as_str(), client.client_addr);
     if server.trusts(peer) {
@@ -29,14 +29,24 @@ pub async fn authenticate<S: Transport>(
     }
     let role = server.instance.role_password(user).await?;
     let role = role.filter(|role| role.can_login);
-    let method = match &server.rules {
-        Some(files) => by_rules(io, server, &files.current(), client).await?,
-        None if role.is_some() && io.stream.certified_role().as_deref() == Some(user) => {
-            Method::Cert
-        }
-        None => Method::Md5,
-    };
+    let is_certified = role.is_some() && io.stream.certified_role().as_deref() == Some(user);
     let stored = role.and_then(|role| role.verifier);
+    let (method, account) = match &server.rules {
+        Some(files) => by_rules(io, server, &files.current(), client).await?,
+        None if is_certified => (Method::Cert, None),
+        None if stored.as_deref().is_some_and(md5_password::is_one) => (Method::Md5, None),
+        None => (Method::Scram, None),
+    };
+    client.system_user = match method {
+        Method::Trust | Method::Reject => None,
+        Method::Peer => account.map(|name| format!("peer:{name}")),
+        Method::Cert => io
+            .stream
+            .certified_role()
+            .map(|name| format!("cert:CN={name}")),
+        Method::Md5 => Some(format!("md5:{user}")),
+        Method::Scram => Some(format!("scram-sha-256:{user}")),
+    };
     match (method, stored.as_deref()) {
         (Method::Trust | Method::Peer | Method::Cert, _) => Ok(true),
         (Method::Md5, Some(stored)) if md5_password::is_one(stored) => {
@@ -50,13 +60,13 @@ pub async fn authenticate<S: Transport>(
     }
 }
 
-/// Checks all that the client's rule asks for but a password.
+/// Checks all that the client's rule asks for but a password. Returns its method, and for `peer` the system's name of the client.
 async fn by_rules<S: Transport>(
     io: &mut Io<S>,
     server: &WireServer,
     rules: &Rules,
     client: &StartupParams,
-) -> Result<Method> {
+) -> Result<(Method, Option<String>)> {
     let user = &client.user;
     let attempt = Attempt {
         address: client.client_addr.map(|peer| peer.ip()),
@@ -78,11 +88,14 @@ async fn by_rules<S: Transport>(
         let id = io.stream.peer_user_id();
         // The system may ask a directory server.
         let found = tokio::task::spawn_blocking(move || User::from_uid(id?.into()).ok()?).await;
-        if !matches!(found, Ok(Some(peer)) if rules.allows(rule, &peer.name, &attempt)) {
-            return Err(failed("Peer"));
-        }
+        return match found {
+            Ok(Some(peer)) if rules.allows(rule, &peer.name, &attempt) => {
+                Ok((rule.method, Some(peer.name)))
+            }
+            _ => Err(failed("Peer")),
+        };
     }
-    Ok(rule.method)
+    Ok((rule.method, None))
 }
 
 async fn by_md5<S: Transport>(io: &mut Io<S>, user: &str, stored: &str) -> Result<bool> {

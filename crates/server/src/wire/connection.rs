@@ -184,12 +184,12 @@ async fn greet<S: Transport>(
     peer: Option<SocketAddr>,
     parameters: StartupParams,
 ) -> Result<Option<(Session, OwnedSemaphorePermit)>, Error> {
-    let parameters = StartupParams {
+    let mut parameters = StartupParams {
         client_addr: peer,
         encryption: io.stream.encryption(),
         ..parameters
     };
-    if !authenticate(io, server, tls, &parameters).await? {
+    if !authenticate(io, server, tls, &mut parameters).await? {
         return Ok(None);
     }
     let slot = server.take_slot()?;

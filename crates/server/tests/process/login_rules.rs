@@ -56,19 +56,23 @@ fn each_method_asks_for_its_own_proof() {
         "",
         &more.each_ref().map(String::as_str),
     );
-    let who = |options: &str| sql(home, &node, options, "SELECT current_user");
+    let who = |options: &str| sql(home, &node, options, "SELECT system_user");
     let (socket, bobs) = (format!("host={}", home.display()), shows("certs", "bob"));
     let admin = |statement| sql(home, &node, &socket, statement).expect(statement);
     admin(OLD_ROLE);
     admin("CREATE ROLE staff ROLE ann; CREATE ROLE bob LOGIN PASSWORD 'new'");
 
-    for options in [
-        "user=ann password=old",
-        &format!("user=bob {bobs}"),
-        &format!("user=bob dbname=postgres password=new {bobs}"),
+    for (options, proved) in [
+        ("user=ann password=old", "md5:ann"),
+        (&format!("user=bob {bobs}"), "cert:CN=bob"),
+        (
+            &format!("user=bob dbname=postgres password=new {bobs}"),
+            "scram-sha-256:bob",
+        ),
     ] {
-        who(options).expect(options);
+        assert_eq!(who(options).expect(options), proved);
     }
+    assert!(admin("SELECT system_user").starts_with("peer:"));
     for (options, why) in [
         ("user=ann password=no", "28P01"),
         ("user=ann password=old dbname=postgres", "28P01"),

@@ -42,6 +42,11 @@ pub(super) fn register(registry: &mut Registry) {
     d.strict("inet_client_addr() inet", |ctx, _| {
         client(ctx)?.map_or(Ok(Datum::Null), activity::address)
     });
+    d.strict("system_user() text", |ctx, _| {
+        let (_, session) = ctx.effects.session()?;
+        let proved = session.activity.lock().system_user.clone();
+        Ok(proved.map_or(Datum::Null, |it| Datum::Text(it.as_str().into())))
+    });
     d.strict("inet_client_port() int4", |ctx, _| {
         Ok(client(ctx)?.map_or(Datum::Null, |it| Datum::Int4(it.port().into())))
     });

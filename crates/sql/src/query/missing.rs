@@ -9,10 +9,7 @@ use types::{Error, SqlType};
 /// A feature, and the functions with which its use begins.
 const FUNCTIONS: &[(&str, &str)] = &[
     ("full-text search", "ts_debug ts_parse"),
-    (
-        "asking for a transaction by its id",
-        "pg_xact_status txid_status pg_xact_commit_timestamp",
-    ),
+    ("the time of a commit by its id", "pg_xact_commit_timestamp"),
     (
         "a file on the server",
         "lo_import lo_export pg_ls_dir pg_read_binary_file pg_read_file pg_stat_file pg_rotate_logfile",
@@ -111,9 +108,6 @@ pub(super) fn operator(symbol: &str, left: &SqlType, right: &SqlType) -> Option<
 }
 
 pub(crate) fn column(name: &str) -> Option<Error> {
-    if name == "system_user" {
-        return Some(Error::unsupported("SYSTEM_USER"));
-    }
     if name == ROW_KEY {
         return Some(Error::unsupported(
             "a change of the rows of a parent without columns",

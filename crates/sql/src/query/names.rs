@@ -8,7 +8,7 @@ pub use syntax::folded as fold;
 
 /// The functions without parentheses that stand in the tree as names. The others, such as USER, stand there as calls.
 pub fn is_bare_function(name: &str) -> bool {
-    matches!(name, "current_role" | "current_schema")
+    matches!(name, "current_role" | "current_schema" | "system_user")
 }
 
 /// The parts of a dotted name, folded.

@@ -19,7 +19,7 @@ use types::{Datum, Error, Result, Row, SqlState, SqlType};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Words that give other values in other places although they are no calls, or that run any statement.
-const UNSTABLE_WORDS: [&str; 12] = [
+const UNSTABLE_WORDS: [&str; 13] = [
     "current_catalog",
     "current_date",
     "current_role",
@@ -31,6 +31,7 @@ const UNSTABLE_WORDS: [&str; 12] = [
     "localtime",
     "localtimestamp",
     "session_user",
+    "system_user",
     "user",
 ];
 

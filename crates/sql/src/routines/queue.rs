@@ -112,7 +112,7 @@ impl StatementContext {
                 calls: None,
                 ..self.clone()
             };
-            return function.call(ctx).boxed().left_future();
+            return function.call(ctx, arguments).boxed().left_future();
         }
         let (answer, answered) = oneshot::channel();
         if let Some(queue) = &self.queue {

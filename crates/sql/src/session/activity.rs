@@ -61,6 +61,9 @@ pub struct Activity {
     pub client: Option<SocketAddr>,
     #[serde(default)]
     pub encryption: Option<Box<Encryption>>,
+    /// See [`crate::instance::StartupParams::system_user`]. Only its own session asks.
+    #[serde(skip)]
+    pub system_user: Option<String>,
     pub state: State,
     /// The present or the last one.
     pub query: String,
@@ -79,11 +82,13 @@ impl Activity {
     pub(crate) fn new(
         client: Option<SocketAddr>,
         encryption: Option<Encryption>,
+        system_user: Option<String>,
         now: i64,
     ) -> Activity {
         Activity {
             client,
             encryption: encryption.map(Box::new),
+            system_user,
             session_start: now,
             state_change: now,
             ..Activity::default()

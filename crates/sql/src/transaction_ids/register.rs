@@ -3,7 +3,8 @@
 //! | key | value |
 //! | --- | --- |
 //! | 0 (8 bytes) | the *summary*, eight bytes each: the first id, the one behind the last that it tells of, those below that which are open |
-//! | id (8 bytes) | empty: it has ended, and the summary does not say so yet |
+//! | 0, id (16 bytes) | empty: the summary says that it has ended, and it was aborted |
+//! | id (8 bytes) | it has ended, and the summary does not say so yet. Empty: it is committed; one byte: aborted |
 
 use crate::catalog::store::{TRANSACTION_IDS, for_each_row, system_key};
 use std::collections::BTreeSet;
@@ -16,12 +17,25 @@ use types::{Error, Result, SqlState, Timestamp};
 const SUMMARY: u64 = 0;
 /// Open ids that are farther apart are read by separate scans: between them lie the tombstones of all others.
 const MAX_SCANNED_GAP: u64 = 512;
+/// How many of the last ids are known to be committed or aborted. Each aborted one takes a row.
+const REMEMBERED_IDS: u64 = 1_000_000;
 /// Those who are waited for keep their lock only for a commit.
 const WAIT: WaitPolicy = WaitPolicy::Wait {
     deadline_nanos: None,
 };
 
 pub(super) struct Register(pub Coordinator);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Status {
+    Committed,
+    Aborted,
+    /// It has not ended, and a later one has.
+    Running,
+    /// Neither it nor a later one is known to have ended: it runs, or was never given.
+    Ahead,
+    Forgotten,
+}
 
 struct Summary {
     first: u64,
@@ -72,6 +86,27 @@ impl Register {
         Ok((ended, summary.open))
     }
 
+    /// What has become of an id by now.
+    pub async fn status(&self, id: u64) -> Result<Status> {
+        // A statement that follows sees what a committed one wrote, in whichever shard.
+        let at = self.0.read_timestamp(ReadScope::All).await?;
+        let summary = self.summary(at).await?.ok_or_else(damaged)?;
+        let shards = self.0.shards();
+        if !summary.has_ended(id) {
+            return Ok(match shards.get(&key_of(id), at).await? {
+                Some((row, _)) if row.is_empty() => Status::Committed,
+                Some(_) => Status::Aborted,
+                None if id < summary.end => Status::Running,
+                None => Status::Ahead,
+            });
+        }
+        if id < summary.first_remembered() {
+            return Ok(Status::Forgotten);
+        }
+        let aborted = shards.get(&key_of_aborted(id), at).await?;
+        Ok(aborted.map_or(Status::Committed, |_| Status::Aborted))
+    }
+
     /// 40001 if the sweeper has ended it: readers may have gone past it.
     pub async fn end_with(&self, txn: &mut Transaction, id: u64) -> Result<()> {
         let key = key_of(id);
@@ -83,13 +118,16 @@ impl Register {
     }
 
     /// For a transaction that is over at its gateway. Its commit may have had an unknown outcome: then the row is locked or there.
-    pub async fn end_alone(&self, id: u64) -> Result<()> {
+    pub async fn end_alone(&self, id: u64, is_committed: bool) -> Result<()> {
         let (mut txn, key) = (self.begin(), key_of(id));
         let is_open = try_lock(&mut txn, &key).await?
             && self.0.shards().get(&key, Timestamp::MAX).await?.is_none()
             && !self.is_summed_up(id).await?;
         if is_open {
-            txn.put(key, Value::new())?;
+            txn.put(
+                key,
+                Value::from_static(if is_committed { &[] } else { &[0] }),
+            )?;
         }
         txn.commit().await.map(drop)
     }
@@ -98,17 +136,54 @@ impl Register {
     pub async fn sum_up(&self, ids: &[u64]) -> Result<()> {
         let mut txn = self.begin();
         let mut summary = self.locked_summary(&mut txn).await?.ok_or_else(damaged)?;
+        let remembered = summary.first_remembered();
+        let mut aborted = Vec::new();
         for id in ids {
             let key = key_of(*id);
-            if try_lock(&mut txn, &key).await? {
+            // Another sweeper may have been first.
+            if !summary.has_ended(*id) && try_lock(&mut txn, &key).await? {
+                let row = self.0.shards().get(&key, Timestamp::MAX).await?;
+                if row.is_none_or(|(row, _)| !row.is_empty()) {
+                    aborted.push(*id);
+                }
                 summary.add(*id);
                 txn.delete(key)?;
             }
         }
+        aborted.retain(|id| *id >= summary.first_remembered());
+        for key in aborted.into_iter().map(key_of_aborted) {
+            txn.lock(&key, LockMode::Exclusive, WAIT).await?;
+            txn.put(key, Value::new())?;
+        }
+        self.forget(&mut txn, remembered..summary.first_remembered())
+            .await?;
         if txn.has_writes() {
             txn.put(key_of(SUMMARY), summary.encode())?;
         }
         txn.commit().await.map(drop)
+    }
+
+    /// Deletes the rows that say which of these ids were aborted.
+    async fn forget(&self, txn: &mut Transaction, ids: std::ops::Range<u64>) -> Result<()> {
+        if ids.is_empty() {
+            return Ok(());
+        }
+        let span = Span {
+            start: key_of_aborted(ids.start).into(),
+            end: key_of_aborted(ids.end).into(),
+        };
+        let at = self.0.read_timestamp(ReadScope::system()).await?;
+        let mut keys = Vec::new();
+        for_each_row(self.0.shards(), span, at, |key, _, _| {
+            keys.push(key.to_vec());
+            Ok(())
+        })
+        .await?;
+        for key in keys {
+            txn.lock(&key, LockMode::Exclusive, WAIT).await?;
+            txn.delete(key)?;
+        }
+        Ok(())
     }
 
     fn begin(&self) -> Transaction {
@@ -128,7 +203,7 @@ impl Register {
 
     async fn is_summed_up(&self, id: u64) -> Result<bool> {
         let summary = self.summary(Timestamp::MAX).await?.ok_or_else(damaged)?;
-        Ok(id < summary.end && !summary.open.contains(&id))
+        Ok(summary.has_ended(id))
     }
 
     /// Adds the ids that have rows to the summary of the same snapshot, and returns them.
@@ -154,6 +229,14 @@ impl Summary {
             end: first,
             open: BTreeSet::new(),
         }
+    }
+
+    fn has_ended(&self, id: u64) -> bool {
+        id < self.end && !self.open.contains(&id)
+    }
+
+    fn first_remembered(&self) -> u64 {
+        self.first.max(self.end.saturating_sub(REMEMBERED_IDS))
     }
 
     fn add(&mut self, ended: u64) {
@@ -201,6 +284,13 @@ async fn try_lock(txn: &mut Transaction, key: &[u8]) -> Result<bool> {
 
 fn key_of(id: u64) -> Vec<u8> {
     system_key(TRANSACTION_IDS, &id.to_be_bytes())
+}
+
+fn key_of_aborted(id: u64) -> Vec<u8> {
+    system_key(
+        TRANSACTION_IDS,
+        [SUMMARY, id].map(u64::to_be_bytes).as_flattened(),
+    )
 }
 
 fn without_id(detail: &str) -> Error {

@@ -14,8 +14,8 @@ use types::Result;
 const ROUND: Duration = Duration::from_millis(500);
 /// An id is ended after so many rounds without word of it. Rounds, not time: a sweeper that stalls hears nothing either.
 const SILENT_ROUNDS: u32 = 8;
-/// Of one commit, which stays a small one.
-const MAX_SWEPT_IDS: usize = 1000;
+/// Of one commit, which stays a small one with three rows for each.
+const MAX_SWEPT_IDS: usize = 333;
 
 impl Instance {
     /// Starts the sweeper's rounds.
