@@ -16,7 +16,7 @@
 //! - Who waits in a cycle only for its turn, as a writer behind a definition that waits itself, is let pass by its store, and
 //!   nobody is ended. Only that store can tell it from a wait for a holder. So a cycle with a wait that may be of this kind is broken
 //!   there in either case, by letting it pass or by ending it, and other stores leave it [`SPARED_LOOKS`] more looks.
-//!   If a wait of the cycle at that store has offered to give way ([`crate::LockTable`]), that one is ended instead.
+//! - A wait that has offered to give way ([`crate::LockTable`]) is ended before any other of its cycle. Its store gets as many looks.
 //! - The answers are of different moments, so a cycle is asked for once more: all its waits must have lasted from before the
 //!   first question's end until after the second one's begin.
 //! - A wait that is over by the next look is asked about by nobody, and has cost nothing.
@@ -40,7 +40,7 @@ const PATIENCE: Duration = Duration::from_millis(250);
 /// A store needs two looks to notice a wait, and some time for its questions.
 const SPARED_LOOKS: u32 = 4;
 
-/// At how many looks in a row each wait that may be let pass was found in a cycle.
+/// At how many looks in a row each wait that may be let pass, or gives way, was found in a cycle.
 pub(super) type Spared = FxHashMap<(TxnId, Ticket), u32>;
 
 /// The two ends of a wait.
@@ -87,11 +87,13 @@ fn may_pass(key: &[u8], waiting: &Waiting) -> bool {
     !types::key::is_row_lock(key) && !waiting.mode.conflicts_with(waiting.mode)
 }
 
-/// Whether a cycle is left to another store, which may let one of its waits pass. Counts this look in `now`.
+/// Whether a cycle is left to another store or a later look, at which one of its waits may pass or give way. Counts this look in `now`.
 pub(super) fn is_spared(cycle: &[Wait], before: &Spared, now: &mut Spared) -> bool {
     let mut is_spared = false;
     let elsewhere = cycle.iter().filter(|wait| !wait.is_own);
-    for wait in elsewhere.filter(|it| may_pass(&it.key, &it.waiting)) {
+    for wait in
+        elsewhere.filter(|it| may_pass(&it.key, &it.waiting) || gives_way(&it.key, it.waiting.mode))
+    {
         let name = (wait.waiting.txn, wait.waiting.ticket);
         let looks = before.get(&name).map_or(1, |looks| looks + 1);
         now.insert(name, looks);

@@ -14,6 +14,7 @@ use futures::future::FutureExt;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use types::key::{LOCKS_TABLE_ID, TABLE_LOCKS_INDEX_ID, index_prefix};
 use types::{MaybeReady, Result, SqlState, StoreId};
 
 const FOREVER: WaitPolicy = WaitPolicy::Wait {
@@ -299,6 +300,34 @@ fn a_writer_behind_a_definition_passes_if_the_holder_waits_for_it_elsewhere() {
     let ticket = passing[0].ticket;
     assert_eq!(tables.tables[0].let_pass(ticket), [ticket]);
     assert!(tables.victims().is_empty());
+}
+
+#[test]
+fn a_definition_gives_way_although_the_writers_have_waited_longer() {
+    let (definition, first, second) = (t(1), t(2), t(3));
+    let prefix = index_prefix(LOCKS_TABLE_ID, TABLE_LOCKS_INDEX_ID);
+    let [child, parent] = [1u8, 2].map(|it| [&prefix[..], &[it]].concat());
+    let row = vec![255u8, 1];
+    let mut tables = Tables::default();
+    for (store, txn, key, mode) in [
+        (0, definition, &child, LockMode::Update),
+        (0, first, &parent, LockMode::KeyShare),
+        (1, second, &row, LockMode::Update),
+        (1, first, &row, LockMode::Update),
+        (0, second, &child, LockMode::KeyShare),
+        (0, definition, &parent, LockMode::Exclusive),
+    ] {
+        assert!(tables.tables[store].acquire(txn, key, mode).is_ok());
+    }
+    let ended = |long: &[TxnId], others: &[TxnId]| {
+        let mut graph = Graph::new(tables.waits(long));
+        graph.add(tables.waits(others));
+        let mut cycles = graph.cycles_in_turn().into_iter();
+        let broken = cycles.find(|it| !is_spared(it, &Spared::default(), &mut Spared::default()));
+        broken.map(|cycle| cycle[0].waiting.txn)
+    };
+    assert_eq!(ended(&[second], &[definition, first]), None);
+    assert_eq!(ended(&[second, definition], &[first]), Some(definition));
 }
 
 proptest! {
