@@ -360,3 +360,25 @@ fn an_index_condition_means_one_instant_after_its_column_has_got_a_time_zone() {
     let twin = stage.act(WRITER, "INSERT INTO t VALUES (1, '2024-01-01 01:00+00')");
     assert!(matches!(twin, Some(Err(_))));
 }
+
+#[test]
+fn full_and_empty_partitions_share_one_scan_after_a_change_of_collation() {
+    let mut stage = with_tables();
+    stage.ok(
+        MIGRATION,
+        "ALTER TABLE p ADD b text; CREATE INDEX ON p (b); INSERT INTO p VALUES (1, 'x');
+         ALTER TABLE p ALTER b TYPE text COLLATE \"en-x-icu\"",
+    );
+    let plan = stage.ok(WRITER, "EXPLAIN SELECT * FROM p WHERE b = 'x'");
+    assert!(plan[0].starts_with("Append on p"), "{plan:?}");
+}
+
+#[test]
+fn a_check_is_not_validated_without_the_partitions() {
+    let mut stage = with_tables();
+    stage.ok(MIGRATION, "ALTER TABLE p ADD CHECK (a > 0) NOT VALID");
+    let only = "ALTER TABLE ONLY p VALIDATE CONSTRAINT p_a_check";
+    assert!(matches!(stage.act(MIGRATION, only), Some(Err(_))));
+    stage.ok(MIGRATION, "ALTER TABLE p VALIDATE CONSTRAINT p_a_check");
+    stage.ok(MIGRATION, only);
+}

@@ -10,7 +10,7 @@ use super::alter_table::current;
 use super::analysis::Analysed;
 use super::constraints::{columns_used, has_subquery, must_have_class, parse_expression};
 use super::create_table::{column_type, default_text};
-use super::index::{columns_needed, key_type, predicate};
+use super::index::{key_type, predicate};
 use super::index_method::Method;
 use super::names::{ident, no_column, quote_ident};
 use super::revalidation::{self, Replaced};
@@ -100,8 +100,8 @@ async fn change_table(
         redefine(d, &table, &mut changed, position, new).await?;
         columns.insert(position, new);
     }
+    convert_time_literals(d, &table, &mut changed)?;
     for position in columns.keys() {
-        fix_time_literals(d, &mut changed, *position)?;
         recheck_expressions(d, &changed, *position)?;
         recheck_indexes(d, &mut changed, *position)?;
     }
@@ -218,7 +218,11 @@ async fn redefine(
     column.domain = d.domain(data_type).await?;
     column.written = super::create_table::written(d, data_type, collation.as_ref())?;
     if let Some(text) = &column.default {
-        let value = parse_expression(text)?;
+        let analyse = |it: &Expr| {
+            d.analyser
+                .expression(d.catalog, None, it, Some(&old.sql_type))
+        };
+        let value = time_literals::local(d, &parse_expression(text)?, analyse);
         let probe = column.clone();
         column.default = default_text(d, &probe, &value).map_err(|_| {
             Error::new(
@@ -326,15 +330,18 @@ fn only_casts(expression: &Expr, column: &str) -> bool {
     }
 }
 
-/// A constant that is compared with the column may now be a `timestamptz`, which all sessions must read alike.
-fn fix_time_literals(d: &DdlContext<'_>, changed: &mut Table, position: usize) -> Result<()> {
-    let table = Arc::new(changed.clone());
-    let analyse = |it: &Expr| d.analyser.expression(d.catalog, Some(&table), it, None);
+/// A constant that is compared with a column gains or loses its time zone with it, in the session's zone as the rows do.
+fn convert_time_literals(d: &DdlContext<'_>, old: &Arc<Table>, changed: &mut Table) -> Result<()> {
+    let new = Arc::new(changed.clone());
+    let analyse =
+        |table: &Arc<Table>, it: &Expr| d.analyser.expression(d.catalog, Some(table), it, None);
+    let has_changed = |at: &usize| old.columns[*at].sql_type != new.columns[*at].sql_type;
     let checks = changed.checks.iter_mut().map(|it| &mut it.expression);
     for text in checks.chain(changed.indexes.iter_mut().flat_map(Index::expressions_mut)) {
         let kept = parse_expression(text)?;
-        if columns_used(&table, &kept).contains(&position) {
-            let fixed = time_literals::fixed(d, &kept, analyse);
+        if columns_used(&new, &kept).iter().any(has_changed) {
+            let local = time_literals::local(d, &kept, |it| analyse(old, it));
+            let fixed = time_literals::fixed(d, &local, |it| analyse(&new, it));
             if fixed != kept {
                 *text = fixed.to_string();
             }
@@ -382,7 +389,7 @@ fn recheck_indexes(d: &DdlContext<'_>, changed: &mut Table, position: usize) -> 
         must_have_class(&table.columns[position].sql_type, "btree")?;
     }
     for index in &mut changed.indexes {
-        if !columns_needed(&table, index)?.contains(&position) {
+        if !revalidation::index_reads_column(&table, index, position)? {
             continue;
         }
         for column in &mut index.columns {

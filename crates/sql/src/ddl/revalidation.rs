@@ -4,7 +4,7 @@ use super::alter_table::current;
 use super::constraints::{check_key_types, columns_used, parse_expression};
 use super::names::ident;
 use super::{DdlContext, validation};
-use crate::catalog::descriptor::{Check, ForeignKey, ObjectId, Table};
+use crate::catalog::descriptor::{ForeignKey, Index, IndexKey, ObjectId, Table};
 use sqlparser::ast::{Expr, FunctionArg, FunctionArgExpr, FunctionArguments};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -26,7 +26,7 @@ pub(super) async fn check(d: &mut DdlContext<'_>, columns: &[Replaced]) -> Resul
     for column in columns {
         let table = current(d, column.table)?;
         for check in table.checks.iter().filter(|it| !it.not_valid) {
-            if reads_column(&table, check, column.position)? {
+            if reads_column(&table, &check.expression, column.position)? {
                 checks.insert((table.oid, check.oid));
             }
         }
@@ -74,10 +74,26 @@ pub(super) async fn check(d: &mut DdlContext<'_>, columns: &[Replaced]) -> Resul
     Ok(())
 }
 
-pub(super) fn reads_column(table: &Table, check: &Check, position: usize) -> Result<bool> {
-    let condition = parse_expression(&check.expression)?;
-    Ok(columns_used(table, &condition).contains(&position)
-        || reads_whole_row(&table.name, &condition))
+/// Whether a kept expression may read a column, by its name or with the whole row.
+pub(super) fn reads_column(table: &Table, text: &str, position: usize) -> Result<bool> {
+    let expression = parse_expression(text)?;
+    Ok(columns_used(table, &expression).contains(&position)
+        || reads_whole_row(&table.name, &expression))
+}
+
+/// Whether the entries of an index may depend on a column.
+pub(super) fn index_reads_column(table: &Table, index: &Index, position: usize) -> Result<bool> {
+    let mut reads = index.include.contains(&position);
+    for column in &index.columns {
+        reads |= match &column.key {
+            IndexKey::Column(own) => *own == position,
+            IndexKey::Expression(text, _) => reads_column(table, text, position)?,
+        };
+    }
+    match &index.predicate {
+        Some(text) if !reads => reads_column(table, text, position),
+        _ => Ok(reads),
+    }
 }
 
 fn reads_whole_row(table: &str, condition: &Expr) -> bool {

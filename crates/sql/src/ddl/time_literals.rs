@@ -31,12 +31,34 @@ pub(super) fn fixed<T: VisitMut + Clone, Found>(
     tree: &T,
     analyse: impl Fn(&T) -> Result<Found>,
 ) -> T {
+    written(d, tree, &FormatContext::default(), analyse)
+}
+
+/// The same in the session's time zone, so that a type without zones reads each instant as a cast would give it.
+pub(super) fn local<Found>(
+    d: &DdlContext<'_>,
+    tree: &Expr,
+    analyse: impl Fn(&Expr) -> Result<Found>,
+) -> Expr {
+    let writing = FormatContext {
+        time_zone: d.statement.settings.time_zone.zone.clone(),
+        ..FormatContext::default()
+    };
+    written(d, tree, &writing, analyse)
+}
+
+fn written<T: VisitMut + Clone, Found>(
+    d: &DdlContext<'_>,
+    tree: &T,
+    writing: &FormatContext,
+    analyse: impl Fn(&T) -> Result<Found>,
+) -> T {
     let reading = format_context(&d.statement.settings);
     let rewritten = |text: &str, type_name: &str| {
         let sql_type = SqlType::parse(type_name).ok()?;
         let value = Datum::parse_text(text, &sql_type, &reading).ok()?;
         let is_constant = !is_read_by_the_clock(text, &sql_type, &reading);
-        is_constant.then(|| value.to_text(&sql_type, &FormatContext::default()))
+        is_constant.then(|| value.to_text(&sql_type, writing))
     };
     let (mut kept, mut texts) = (tree.clone(), Vec::new());
     each_string(&mut kept, |text, _| texts.push(text));

@@ -32,7 +32,13 @@ pub(in crate::ddl) async fn alter(
         return table_change::apply(d, table, change).await;
     }
     if let TableChange::Known(Operation::ValidateConstraint { name }) = change {
-        return validate(d, table, &ident(name)).await;
+        let name = ident(name);
+        let is_open_check = (table.checks.iter()).any(|it| it.not_valid && it.name == name);
+        if only && is_open_check && table.partitions().next().is_some() {
+            let message = "constraint must be validated on child tables too";
+            return Err(Error::new(SqlState::INVALID_TABLE_DEFINITION, message));
+        }
+        return validate(d, table, &name).await;
     }
     let tree = lock_tree(d, table.oid).await?;
     tree.iter()

@@ -6,7 +6,6 @@
 
 use crate::catalog::descriptor::{Index, IndexKey, Table};
 use crate::ddl::constraints::take_index_id;
-use crate::ddl::index::columns_needed;
 use crate::ddl::{DdlContext, revalidation, rows};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -54,7 +53,7 @@ pub(super) fn stale_indexes(
             return Ok(None);
         }
         for (at, index) in changed.indexes.iter().enumerate() {
-            if !index.ready || !columns_needed(changed, index)?.contains(&position) {
+            if !index.ready || !revalidation::index_reads_column(changed, index, position)? {
                 continue;
             }
             // Jobs begin anew only when the rows have moved.
@@ -66,7 +65,8 @@ pub(super) fn stale_indexes(
             }
         }
     }
-    Ok(Some(stale))
+    // Partitions share one plan only while their indexes have the same ids, which empty and later ones would not get.
+    Ok((stale.is_empty() || changed.partition.is_none()).then_some(stale))
 }
 
 /// Writes the changed table, and builds its [`stale_indexes`] anew.
@@ -102,7 +102,7 @@ fn keeps_bytes(old: &SqlType, new: &SqlType, zone: &TimeZone) -> bool {
 /// Whether a job may have found some rows right by the column's old type, and would go on with the rest.
 fn may_be_in_validation(table: &Table, position: usize) -> Result<bool> {
     for check in table.checks.iter().filter(|it| it.not_valid) {
-        if revalidation::reads_column(table, check, position)? {
+        if revalidation::reads_column(table, &check.expression, position)? {
             return Ok(true);
         }
     }
