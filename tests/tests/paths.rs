@@ -98,10 +98,11 @@ async fn indexes_change_no_answer() {
 
 #[tokio::test]
 async fn keys_have_the_order_of_the_locale() {
-    const TABLE: &str = r#"CREATE TABLE t (id text PRIMARY KEY, name varchar(40), code char(32), path text COLLATE "C", n int);
-        INSERT INTO t SELECT m, m, m, m, g FROM generate_series(1, 2000) g, md5(g::text) m;
+    const TABLE: &str = r#"CREATE EXTENSION citext; CREATE EXTENSION pg_trgm;
+        CREATE TABLE t (id text PRIMARY KEY, name varchar(40), code char(32), path text COLLATE "C", mail citext UNIQUE, n int);
+        INSERT INTO t SELECT m, m, m, m, m, g FROM generate_series(1, 2000) g, md5(g::text) m;
         CREATE INDEX ON t (name); CREATE INDEX ON t (id text_pattern_ops); CREATE INDEX ON t (code); CREATE INDEX ON t (path);
-        CREATE INDEX ON t (upper(name)); ANALYZE t"#;
+        CREATE INDEX ON t (upper(name)); CREATE INDEX ON t (name COLLATE "C"); CREATE INDEX ON t USING gin (path gin_trgm_ops); ANALYZE t"#;
     let (_store, mut client) = database("en_US").await;
     client.ok(TABLE).await;
     let mut slow = Vec::new();
@@ -115,6 +116,9 @@ async fn keys_have_the_order_of_the_locale() {
         "SELECT n FROM t WHERE id = (SELECT max(name) FROM t)",
         "SELECT n FROM t WHERE id LIKE 'ab%'",
         "SELECT n FROM t WHERE path LIKE 'ab%'",
+        "SELECT n FROM t WHERE path LIKE '%abcd%'",
+        "SELECT n FROM t WHERE name LIKE 'ab%'",
+        "SELECT n FROM t WHERE (mail, id) > ('F', 'a') ORDER BY mail LIMIT 5",
         "DELETE FROM t WHERE name BETWEEN 'A0' AND 'A1'",
     ] {
         let plan = client.ok(&format!("EXPLAIN {statement}")).await.join("\n");

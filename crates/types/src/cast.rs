@@ -157,21 +157,15 @@ fn cast_value(
     }
     // A collation changes nothing in a cast.
     if let Datum::Packed(own) = &datum
-        && let Some(text) = own.collated_text()
+        && let Some(plain) = datum.uncollated()
     {
-        return cast_value(
-            text.into(),
-            &own.kind.sql_type().uncollated(),
-            to,
-            context,
-            ctx,
-        );
+        return cast_value(plain, &own.kind.sql_type().uncollated(), to, context, ctx);
     }
     if let (SqlType::Packed(own), Some(_)) = (to, to.collation()) {
         let text = cast_value(datum, from, &to.uncollated(), context, ctx)?;
         return Ok(own
             .kind()
-            .datum(text.as_str().unwrap_or_default().as_bytes()));
+            .datum(text.any_text().unwrap_or_default().as_bytes()));
     }
     if matches!(datum, Datum::Packed(_)) || matches!(to, SqlType::Packed(_)) {
         return cast_packed(datum, from, to, context, ctx);

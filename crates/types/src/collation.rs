@@ -35,7 +35,7 @@ pub struct Collation {
     written: String,
     /// `None`: the order of bytes.
     collator: Option<CollatorBorrowed<'static>>,
-    pub(crate) kinds: OnceLock<[Kind; 3]>,
+    pub(crate) kinds: OnceLock<[Kind; 4]>,
 }
 
 impl Collation {

@@ -7,13 +7,14 @@
 //! **Guarantee:** a key serves a sort or a range only if both have the same [`TextOrder`].
 
 use super::Catalog;
-use super::collations::DEFAULT_COLLATION;
+use super::collations::{C_COLLATION, DEFAULT_COLLATION};
 use super::descriptor::ObjectId;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::cmp::Ordering;
 use types::collation::Collation;
 use types::packed::Packed;
+use types::packed::citext::{CITEXT, folded};
 use types::{Datum, Error, Result, SqlType};
 
 /// Given when a database is made, and never changed.
@@ -37,6 +38,7 @@ impl Eq for TextOrder {}
 impl TextOrder {
     /// That of a language tag.
     pub fn of_language(tag: &str) -> Result<TextOrder> {
+        Collation::check_room()?;
         Ok(TextOrder(Some(Collation::of(
             DEFAULT_COLLATION,
             tag,
@@ -57,7 +59,8 @@ impl TextOrder {
     /// The type in which values of this one, or their elements, are ordered. `None`: as they are.
     pub fn applied_to(self, sql_type: &SqlType) -> Option<SqlType> {
         use SqlType::{Char, Text, Varchar};
-        let is_text = matches!(sql_type.without_array(), Text | Varchar(_) | Char(_));
+        let own = sql_type.without_array();
+        let is_text = matches!(own, Text | Varchar(_) | Char(_)) || CITEXT.is(own);
         (is_text && !self.is_bytes()).then(|| sql_type.collated(self.0))
     }
 
@@ -70,9 +73,15 @@ impl TextOrder {
     /// Of two plain values of a type.
     #[inline]
     pub fn compare(self, a: &Datum, b: &Datum, sql_type: &SqlType) -> Ordering {
-        let (Some(collation), Datum::Text(left), Datum::Text(right)) = (self.0, a, b) else {
+        let Some(collation) = self.0 else {
             return a.compare_typed(b, sql_type);
         };
+        let Some((left, right)) = a.any_text().zip(b.any_text()) else {
+            return a.compare_typed(b, sql_type);
+        };
+        if matches!(a, Datum::Packed(own) if own.kind.oid == CITEXT.oid) {
+            return collation.compare(folded(left).as_bytes(), folded(right).as_bytes());
+        }
         let [left, right] = [left, right].map(|text| match sql_type {
             SqlType::Char(_) => text.trim_end_matches(' ').as_bytes(),
             _ => text.as_bytes(),
@@ -84,15 +93,22 @@ impl TextOrder {
 /// A plain text with the collation of a key's type, if that has one. Other values stay.
 #[inline]
 pub fn in_key_type<'d>(value: &'d Datum, key_type: &SqlType) -> Cow<'d, Datum> {
-    match (key_type, value) {
-        (SqlType::Packed(own), Datum::Text(text)) if key_type.collation().is_some() => {
-            Cow::Owned(Datum::Packed(Packed {
-                kind: own.kind(),
-                bytes: text.as_bytes().into(),
-            }))
-        }
-        _ => Cow::Borrowed(value),
+    if let SqlType::Packed(own) = key_type
+        && key_type.collation().is_some()
+        && let Some(text) = value.any_text()
+    {
+        return Cow::Owned(Datum::Packed(Packed {
+            kind: own.kind(),
+            bytes: text.as_bytes().into(),
+        }));
     }
+    Cow::Borrowed(value)
+}
+
+/// Whether it is `text` or `varchar`, plain or with COLLATE "C". Only in a database with a locale are those different types.
+pub fn is_bytewise(sql_type: &SqlType) -> bool {
+    matches!(sql_type.uncollated(), SqlType::Text | SqlType::Varchar(_))
+        && sql_type.collation().is_none_or(|it| it.oid == C_COLLATION)
 }
 
 impl TryFrom<Option<String>> for TextOrder {

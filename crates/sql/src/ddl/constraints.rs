@@ -498,6 +498,9 @@ pub(super) fn index_positions(index: &Index) -> Option<Vec<usize>> {
 
 /// Whether the foreign key of this name can lead from one column to the other.
 pub(super) fn check_key_types(name: &str, from: &Column, to: &Column) -> Result<()> {
+    if are_converted(&from.sql_type, &to.sql_type) {
+        return Ok(());
+    }
     if from.sql_type.collation() != to.sql_type.collation()
         && keys_compare(&from.sql_type.uncollated(), &to.sql_type.uncollated())
     {
@@ -505,7 +508,7 @@ pub(super) fn check_key_types(name: &str, from: &Column, to: &Column) -> Result<
             "a foreign key between columns of different collations",
         ));
     }
-    if !keys_compare(&from.sql_type, &to.sql_type) && !are_converted(&from.sql_type, &to.sql_type) {
+    if !keys_compare(&from.sql_type, &to.sql_type) {
         if types::cast::can_cast(&from.sql_type, &to.sql_type)
             == Some(types::cast::CastContext::Implicit)
         {

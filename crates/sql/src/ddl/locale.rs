@@ -1,6 +1,6 @@
 //! The locale that the options of CREATE DATABASE give.
 
-use crate::catalog::collations::{BUILT_IN, Provider};
+use crate::catalog::collations::BUILT_IN;
 use crate::catalog::locale::{Locale, TextOrder};
 use std::collections::BTreeMap;
 use types::collation::language_tag;
@@ -29,7 +29,6 @@ pub(super) fn of(given: &BTreeMap<String, String>, template: &Locale) -> Result<
             let name =
                 name.ok_or_else(|| Error::new(SqlState::INVALID_PARAMETER_VALUE, missing))?;
             let tag = language_tag(name)?;
-            types::collation::Collation::check_room()?;
             let order = TextOrder::of_language(&tag)?;
             (Some(tag), order)
         }
@@ -56,12 +55,13 @@ pub(super) fn of(given: &BTreeMap<String, String>, template: &Locale) -> Result<
 }
 
 fn order_of_libc(name: &str) -> Result<TextOrder> {
-    let base = name.split('.').next().unwrap_or_default();
+    let base = name.split(['.', '@']).next().unwrap_or_default();
     if matches!(base, "" | "C" | "POSIX") {
         return Ok(TextOrder::default());
     }
-    let mut known = BUILT_IN.iter().filter(|it| it.provider == Provider::Libc);
-    if !known.any(|it| it.name == base && it.locale.starts_with(base)) {
+    // The C library has countries that ICU lists only with a script, as `zh_CN`.
+    let language = base.split(['_', '-']).next().unwrap_or_default();
+    if !BUILT_IN.iter().any(|it| it.locale == language) {
         let message = format!("invalid LC_COLLATE locale name: \"{name}\"");
         return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message)
             .hint("If the locale name is specific to ICU, use ICU_LOCALE."));

@@ -7,6 +7,7 @@ use super::implication::{Judge, bare, is_known};
 use super::scalar::{LikeKind, Scalar};
 use super::{prefixes, probing};
 use crate::catalog::descriptor::{Index, IndexKey, IndexKind, Table};
+use crate::catalog::locale::is_bytewise;
 use crate::dml::prepared::{compile_over, parse_expression};
 use crate::functions::comparison::Comparison;
 use crate::inverted::{Class, Condition, Lookup, Operator};
@@ -240,6 +241,14 @@ impl Definition {
     /// The term with columns in the place of the index's expressions, as [`matching`] takes it.
     fn by_keys(&self, term: &Scalar, judge: &mut Judge<'_>) -> Scalar {
         let mut term = term.clone();
+        // A key with COLLATE "C" serves the patterns of its plain text.
+        if let Scalar::Like { text, .. } = &mut term
+            && let Some(at) = self.keys.iter().position(|key| {
+                relabelled(key).is_some_and(|plain| judge.is_same(bare(text), plain))
+            })
+        {
+            **text = Scalar::Column(FIRST_EXPRESSION + at);
+        }
         term.rewrite(&mut |part| {
             let is_expression =
                 |key: &Scalar| !matches!(key, Scalar::Column(_)) && !key.is_row_independent();
@@ -322,7 +331,7 @@ fn ordered(
         let mut keys = codec.key_columns(access).iter().enumerate();
         keys.any(|(at, key)| {
             plain_column(text) == Some(key.column.unwrap_or(FIRST_EXPRESSION + at))
-                && prefixes::has_byte_order(&key.sql_type)
+                && is_bytewise(&key.sql_type)
         })
     };
     let (given, mut origins) = (terms.len(), Vec::new());
@@ -381,9 +390,23 @@ pub(super) fn operation(term: &Scalar) -> Option<(&Scalar, (&str, bool), &Scalar
     }
 }
 
+/// The operand of a cast that only gives it COLLATE "C" or takes that away.
+fn relabelled(scalar: &Scalar) -> Option<&Scalar> {
+    let Scalar::Cast { operand, cast } = bare(scalar) else {
+        return None;
+    };
+    let (from, to) = (&cast.from, &cast.to);
+    let keeps_text =
+        is_bytewise(from) && is_bytewise(to) && [-1, from.typmod()].contains(&to.typmod());
+    (keeps_text && from.collation() != to.collation()).then(|| bare(operand))
+}
+
 /// Without casts that leave the terms of its values as they are.
 fn with_same_terms(scalar: &Scalar) -> &Scalar {
     use SqlType::{Array, Int2, Int4, Int8, Text, Varchar};
+    if let Some(operand) = relabelled(scalar) {
+        return with_same_terms(operand);
+    }
     match bare(scalar) {
         Scalar::Cast { operand, cast } if cast.rules.is_none() => match (&cast.from, &cast.to) {
             (Array(from), Array(to))

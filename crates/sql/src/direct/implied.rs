@@ -166,8 +166,8 @@ fn of_alternatives(alternatives: &[Scalar], is_fixed: &dyn Fn(&Scalar) -> bool) 
 /// Beside `<` a text has the order of its locale, and beside `=` it is plain.
 fn is_same_value(a: &Scalar, b: &Scalar) -> bool {
     match [a, b].map(|it| it.ordered_value().0) {
-        [Scalar::Constant(a), Scalar::Constant(b)] if a.as_str().is_some() => {
-            a.as_str() == b.as_str()
+        [Scalar::Constant(a), Scalar::Constant(b)] if a.any_text().is_some() => {
+            a.any_text() == b.any_text()
         }
         [a, b] => is_written_alike(a, b),
     }

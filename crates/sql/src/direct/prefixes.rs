@@ -2,7 +2,6 @@
 
 use super::implication::{Judge, Question};
 use super::scalar::{LikeKind, Scalar};
-use crate::catalog::collations::C_COLLATION;
 use crate::functions::Evaluate;
 use crate::functions::comparison::Comparison;
 use types::{Datum, SqlType};
@@ -27,12 +26,6 @@ pub(super) fn like_of(condition: &Scalar) -> Option<(&Scalar, &Scalar)> {
         },
         _ => None,
     }
-}
-
-/// Whether keys of this type have the texts with one prefix between [`bounds`].
-pub(super) fn has_byte_order(key_type: &SqlType) -> bool {
-    matches!(key_type.uncollated(), SqlType::Text | SqlType::Varchar(_))
-        && key_type.collation().is_none_or(|it| it.oid == C_COLLATION)
 }
 
 /// Two comparisons that hold where the LIKE does, if its pattern has a prefix in this execution.

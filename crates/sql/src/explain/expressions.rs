@@ -128,7 +128,9 @@ impl Names {
                 // PostgreSQL has operators for these pairs, and here they keep no index from being used.
                 let both = |test: fn(&SqlType) -> bool| test(&cast.from) && test(&cast.to);
                 match !cast.explicit
-                    && (both(SqlType::is_integer) || both(|it| it.uncollated().is_string()))
+                    && (cast.text_order().is_some()
+                        || both(SqlType::is_integer)
+                        || both(|it| it.uncollated().is_string()))
                 {
                     true => text(operand),
                     false => format!("({})::{}", text(operand), cast.to),

@@ -3,6 +3,7 @@
 use super::query::{Builder, Query};
 use super::{json, jsonpath, trigrams};
 use crate::catalog::descriptor::{Index, Table};
+use crate::catalog::locale::is_bytewise;
 use crate::context::StatementContext;
 use types::packed::Value;
 use types::packed::hstore::{HSTORE, Hstore};
@@ -83,9 +84,7 @@ impl Class {
             (SqlType::Jsonb, _) => Class::Json,
             (SqlType::Array(_), Some("gist__ltree_ops")) => return None,
             (SqlType::Array(_), _) => Class::Array,
-            (SqlType::Text | SqlType::Varchar(_), Some("gin_trgm_ops" | "gist_trgm_ops")) => {
-                Class::Trigrams
-            }
+            (_, Some("gin_trgm_ops" | "gist_trgm_ops")) if is_bytewise(sql_type) => Class::Trigrams,
             _ if TSVECTOR.is(sql_type) => Class::Lexemes,
             _ if HSTORE.is(sql_type) => Class::Hstore,
             _ => return None,
@@ -134,7 +133,7 @@ impl Class {
                 }
             }
             (Class::Lexemes, Datum::Packed(vector)) => lexemes(&vector.bytes, show),
-            (Class::Trigrams, Datum::Text(text)) => trigrams::terms(text, show),
+            (Class::Trigrams, _) => trigrams::terms(value.as_str().unwrap_or_default(), show),
             (Class::Hstore, _) => Hstore::unpack(value)?
                 .0
                 .iter()
@@ -174,7 +173,8 @@ impl Class {
             }
             (Class::Array, _, Datum::Array(array)) => of_array(operator, array, builder),
             (Class::Lexemes, _, _) => matching(&TsQuery::unpack(argument)?, builder),
-            (Class::Trigrams, _, Datum::Text(text)) => {
+            (Class::Trigrams, _, _) => {
+                let text = argument.as_str().unwrap_or_default();
                 trigrams::query(operator, text, builder, ctx)
             }
             (Class::Hstore, Operator::Contains, _) => {

@@ -202,6 +202,11 @@ impl Binder<'_> {
             _ if ordered_set => arguments.len(),
             _ => 0,
         };
+        let plain = arguments
+            .iter()
+            .take(compared)
+            .next_back()
+            .map(|it| it.ty.clone());
         for argument in arguments.iter_mut().take(compared) {
             *argument = argument.clone().ordered(texts);
         }
@@ -287,7 +292,10 @@ impl Binder<'_> {
         };
         let expr =
             self.aggregate_expr(resolved, arguments, call.distinct, filter, order_by, form)?;
-        Ok(expr.unordered())
+        Ok(match plain {
+            Some(plain) => expr.unordered(&plain),
+            None => expr,
+        })
     }
 
     /// The least or greatest of floats, with NaN above all others.

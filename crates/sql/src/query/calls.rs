@@ -7,6 +7,7 @@ use super::functions::FunctionUdf;
 use super::names::object_name;
 use super::overload::undefined_function;
 use super::scope::Typed;
+use super::text_order::ordered_type;
 use crate::cluster::actions::Action;
 use crate::functions::{ArgType, ReturnType, ScalarFunction, blocking};
 use crate::walk::Walk;
@@ -288,6 +289,7 @@ impl Binder<'_> {
                 let greatest = name == "greatest";
                 let bound =
                     self.coalesce(arguments, if greatest { "GREATEST" } else { "LEAST" })?;
+                let plain = bound[0].ty.clone();
                 let bound =
                     Vec::from_iter(bound.into_iter().map(|it| it.ordered(self.text_order())));
                 let ty = bound[0].ty.clone();
@@ -295,7 +297,7 @@ impl Binder<'_> {
                 let types = vec![ty.clone(); bound.len()];
                 let call = FunctionUdf::new(Arc::new(function), types, ty.clone());
                 let arguments = bound.into_iter().map(|b| b.expr).collect();
-                Ok(Typed::new(call.call(arguments), ty).unordered())
+                Ok(Typed::new(call.call(arguments), ty).unordered(&plain))
             }
             "json_populate_record" | "jsonb_populate_record" => self.populate(name, arguments),
             "enum_first" | "enum_last" | "enum_range" => self.enum_function(name, arguments),
@@ -438,11 +440,20 @@ impl Binder<'_> {
         }
         if let ("array_sort", Some(array)) = (function.name, types.first()) {
             check_sortable_elements(array)?;
-            if let Some(ordered) = self.text_order().applied_to(array) {
-                types[0] = ordered.clone();
+            if let Some(ordered) = ordered_type(self.text_order(), array) {
+                let plain = std::mem::replace(&mut types[0], ordered.clone());
+                let mut arguments = arguments;
+                arguments[0] = arguments[0].clone().ordered(self.text_order());
                 return Ok(self
                     .invoke(function, types, ordered, arguments)?
-                    .unordered());
+                    .unordered(&plain));
+            }
+        }
+        if function.name == "width_bucket" {
+            for own in &mut types {
+                if let Some(ordered) = self.text_order().applied_to(own) {
+                    *own = ordered;
+                }
             }
         }
         let arguments = self.without_regard_to_blanks(function.name, arguments, &mut types)?;

@@ -248,6 +248,10 @@ impl<'p> Binder<'p> {
         if common == SqlType::Record {
             super::records::check_comparable(&left.ty, &right.ty)?;
         }
+        let [left, right] = match common.without_array() {
+            SqlType::Record => super::text_order::ordered_records(texts, [left, right]),
+            _ => [left, right],
+        };
         let (left, right) = match common {
             SqlType::Char(_) => {
                 // Blanks at the end do not count, so both sides are padded to the longer one's length.

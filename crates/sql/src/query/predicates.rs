@@ -72,30 +72,48 @@ impl Binder<'_> {
         high: &ast::Expr,
         site: &Site<'_>,
     ) -> Result<Typed> {
-        let value = self.expr(value, site)?;
         let symmetric = symmetric_bound(low);
-        let low = self.expr(symmetric.unwrap_or(low), site)?;
-        let high = self.expr(high, site)?;
-        for repeated in [&value, &low, &high] {
+        let operands = [value, symmetric.unwrap_or(low), high];
+        // Three rows are compared field by field; other values count as rows of one field.
+        let rows = operands.map(|it| row_items(unnested(it)));
+        let are_rows = rows.iter().all(Option::is_some);
+        let mut bind = |at: usize| match &rows[at] {
+            Some(items) if are_rows => self.row_values(items, site),
+            _ => self.expr(operands[at], site).map(|it| vec![it]),
+        };
+        let (value, low, high) = (bind(0)?, bind(1)?, bind(2)?);
+        if value.len() != low.len() || value.len() != high.len() {
+            return Err(Error::syntax(
+                "unequal number of entries in row expressions",
+            ));
+        }
+        for repeated in value.iter().chain(&low).chain(&high) {
             check_repeatable(&repeated.expr)?;
         }
-        let mut expr = self.within(value.clone(), negated, low.clone(), high.clone())?;
+        let [low, high] = [low, high].map(|bound| Vec::from_iter(value.iter().cloned().zip(bound)));
+        let mut expr = self.within(negated, &low, &high)?;
         if symmetric.is_some() {
-            let turned = self.within(value, negated, high, low)?;
+            let turned = self.within(negated, &high, &low)?;
             let joint = if negated { Operator::And } else { Operator::Or };
             expr = binary_expr(expr, joint, turned);
         }
         Ok(Typed::new(expr, SqlType::Bool))
     }
 
-    fn within(&mut self, value: Typed, negated: bool, low: Typed, high: Typed) -> Result<Expr> {
+    /// `low` and `high` pair each field of the value with that of a bound.
+    fn within(
+        &mut self,
+        negated: bool,
+        low: &[(Typed, Typed)],
+        high: &[(Typed, Typed)],
+    ) -> Result<Expr> {
         let (with_low, joint, with_high) = match negated {
             true => (Operator::Lt, Operator::Or, Operator::Gt),
             false => (Operator::GtEq, Operator::And, Operator::LtEq),
         };
-        let from = self.compare(value.clone(), with_low, low)?;
-        let to = self.compare(value, with_high, high)?;
-        Ok(binary_expr(from.expr, joint, to.expr))
+        let from = self.row_comparison(low, with_low)?;
+        let to = self.row_comparison(high, with_high)?;
+        Ok(binary_expr(from, joint, to))
     }
 
     pub fn in_list(

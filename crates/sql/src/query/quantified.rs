@@ -7,7 +7,7 @@ use super::in_order;
 use super::maybe_null::maybe_null;
 use super::predicates::compared_row;
 use super::scope::{Scope, Typed};
-use super::text_order::ordered_type;
+use super::text_order::{ordered_records, ordered_type};
 use datafusion::common::Column;
 use datafusion::logical_expr::expr::{
     Case, Exists, InList, InSubquery, SetComparison, SetQuantifier,
@@ -332,6 +332,9 @@ impl Binder<'_> {
             let common = membership_type(&value.ty, &element).ok_or_else(|| {
                 super::overload::undefined_operator(&op.to_string(), Some(&value.ty), &element)
             })?;
+            if common == SqlType::Record {
+                [value, list] = ordered_records(self.text_order_of(operator), [value, list]);
+            }
             let is_padded = matches!(
                 (&value.ty, &element),
                 (_, SqlType::Char(_)) | (SqlType::Char(_), SqlType::Varchar(_))

@@ -3,10 +3,9 @@
 use super::binder::Binder;
 use super::casts::{CastUdf, cast_expr};
 use super::scope::Typed;
-use crate::catalog::collations::DEFAULT_COLLATION;
 use crate::catalog::locale::TextOrder;
 use datafusion::logical_expr::{Expr, Operator};
-use types::{Result, SqlType};
+use types::{CompositeType, Result, SqlType};
 
 impl Binder<'_> {
     pub(super) fn text_order(&self) -> TextOrder {
@@ -39,16 +38,15 @@ impl Typed {
         }
     }
 
-    /// The plain value of a result that is made of [`Typed::ordered`] ones.
-    pub(super) fn unordered(self) -> Typed {
-        if self
-            .ty
-            .collation()
-            .is_none_or(|it| it.oid != DEFAULT_COLLATION)
-        {
-            return self;
-        }
-        let to = self.ty.uncollated();
+    /// The plain value of a result that is made of [`Typed::ordered`] ones, which were of the type `plain`.
+    pub(super) fn unordered(self, plain: &SqlType) -> Typed {
+        let to = match (self.ty.without_array(), plain.without_array()) {
+            (SqlType::Composite(_), record @ SqlType::Composite(_)) => {
+                shaped_as(&self.ty, record.clone())
+            }
+            (own, _) if !TextOrder::of(own).is_bytes() => self.ty.uncollated(),
+            _ => return self,
+        };
         Typed::new(cast_expr(self.expr, &self.ty, &to, false), to)
     }
 }
@@ -71,7 +69,52 @@ pub(crate) fn ordered_value(expr: &Expr) -> (&Expr, TextOrder) {
     (expr, TextOrder::default())
 }
 
-/// Without a length, so that the cast cannot fail.
+/// Without a length, so that the cast cannot fail. Records become anonymous ones.
 pub(super) fn ordered_type(order: TextOrder, sql_type: &SqlType) -> Option<SqlType> {
-    order.applied_to(&sql_type.without_typmod())
+    if order.is_bytes() {
+        return None;
+    }
+    let SqlType::Composite(record) = sql_type.without_array() else {
+        return order.applied_to(&sql_type.without_typmod());
+    };
+    let mut fields = record.fields().to_vec();
+    for (_, field) in &mut fields {
+        if let Some(ordered) = ordered_type(order, field) {
+            *field = ordered;
+        }
+    }
+    (fields != record.fields()).then(|| {
+        shaped_as(
+            sql_type,
+            SqlType::Composite(CompositeType::anonymous(fields)),
+        )
+    })
+}
+
+/// Records of two types as they are compared. A field must not get a collation on one side alone.
+pub(super) fn ordered_records(order: TextOrder, sides: [Typed; 2]) -> [Typed; 2] {
+    match sides.each_ref().map(|it| ordered_type(order, &it.ty)) {
+        [Some(left), Some(right)] if collate_alike(&left, &right) => {
+            sides.map(|it| it.ordered(order))
+        }
+        _ => sides,
+    }
+}
+
+fn collate_alike(a: &SqlType, b: &SqlType) -> bool {
+    match (a.without_array(), b.without_array()) {
+        (SqlType::Composite(a), SqlType::Composite(b)) => {
+            (a.field_types().zip(b.field_types())).all(|(a, b)| collate_alike(a, b))
+        }
+        (SqlType::Composite(_), _) | (_, SqlType::Composite(_)) => false,
+        _ => a.collation() == b.collation(),
+    }
+}
+
+/// An array of `element` if `model` is one.
+fn shaped_as(model: &SqlType, element: SqlType) -> SqlType {
+    match model.is_array() {
+        true => SqlType::array_of(element),
+        false => element,
+    }
 }

@@ -37,7 +37,7 @@ impl Plan {
             }
             // All its rows have these values, by which later scans may look for theirs.
             for (key, value) in path.codec.key_columns(path.access).iter().zip(values) {
-                if let Some(column) = key.column.filter(|_| is_same_if_equal(&key.sql_type)) {
+                if let Some(column) = key.column.filter(|_| is_same_if_equal(&key.plain_type())) {
                     slots[first + column] = value;
                 }
             }

@@ -144,7 +144,7 @@ impl ColumnStatistics {
             Datum::Packed(own) => own.kind.collation,
             _ => None,
         };
-        let is_below = |other: &Datum| match (other.as_str().zip(value.as_str()), collation) {
+        let is_below = |other: &Datum| match (other.any_text().zip(value.as_str()), collation) {
             (Some((a, b)), Some(collation)) => {
                 collation.compare(a.as_bytes(), b.as_bytes()).is_lt()
             }

@@ -56,6 +56,13 @@ fn range_bounds(family: &Family, position: usize) -> Option<Vec<Datum>> {
     }
     edges.dedup();
     let values = edges.into_iter();
-    let values = values.filter_map(|it| key::decode(&mut &it[..], &column.sql_type, false).ok());
+    let key_type = table.partition_key_types().swap_remove(0);
+    let values = values.filter_map(|it| {
+        let value = key::decode(&mut &it[..], &key_type, false).ok()?;
+        match key_type == column.sql_type {
+            true => Some(value),
+            false => value.uncollated(),
+        }
+    });
     Some(values.collect::<Vec<_>>()).filter(|it| it.len() > 1)
 }

@@ -35,7 +35,15 @@ impl KeyColumn {
         if self.text_order().is_bytes() {
             return Ok(value);
         }
-        Ok(value.as_str().map_or(Datum::Null, Datum::from))
+        Ok(value.uncollated().unwrap_or(value))
+    }
+
+    /// The type of its values in rows.
+    pub fn plain_type(&self) -> SqlType {
+        match self.text_order().is_bytes() {
+            true => self.sql_type.clone(),
+            false => self.sql_type.uncollated(),
+        }
     }
 
     pub fn text_order(&self) -> TextOrder {

@@ -213,7 +213,7 @@ impl Parser<'_> {
             Some(K::Asc) => Some(true),
             Some(K::Desc) => Some(false),
             Some(_) => Some(match self.ordering_operator()?.as_str() {
-                // Text is ordered by its bytes anyway.
+                // The tree has no place for an operator, so `~<~` follows the collation, too.
                 "<" | "~<~" => true,
                 ">" | "~>~" => false,
                 other => {

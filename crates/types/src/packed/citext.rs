@@ -34,12 +34,13 @@ impl Value for Citext {
     }
 
     fn key(&self) -> Vec<u8> {
-        self.0
-            .chars()
-            .flat_map(char::to_lowercase)
-            .collect::<String>()
-            .into_bytes()
+        folded(&self.0).into_bytes()
     }
+}
+
+/// What is compared of a value.
+pub fn folded(text: &str) -> String {
+    text.chars().flat_map(char::to_lowercase).collect()
 }
 
 fn casts(from: &SqlType, to: &SqlType) -> Option<Cast> {

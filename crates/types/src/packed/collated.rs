@@ -1,20 +1,16 @@
-//! `text`, `varchar` and `char` with a collation other than C.
+//! `text`, `varchar`, `char` and `citext` with a collation other than C.
 //!
-//! To clients and catalogs these are the types that they are without it. Inside, each collation has three kinds of its own, so
+//! To clients and catalogs these are the types that they are without it. Inside, each collation has four kinds of its own, so
 //! that whatever compares, sorts, groups, hashes or makes a key follows the collation without knowing of it. Functions of text
 //! get such values through a cast.
 
+use super::citext::{CITEXT, Citext, folded};
 use super::{Kind, Packed, PackedType, Reader};
 use crate::collation::Collation;
 use crate::{CastContext, Datum, FormatContext, Result, SqlType};
+use std::borrow::Cow;
 use std::cmp::Ordering;
 
-/// The types that have kinds, in the order of those.
-const FORMS: [(SqlType, &str, &str); 3] = [
-    (SqlType::Text, "text", "text"),
-    (SqlType::Varchar(None), "varchar", "character varying"),
-    (SqlType::BPCHAR, "bpchar", "character"),
-];
 const VARCHAR_OID: u32 = 1043;
 const BPCHAR_OID: u32 = 1042;
 /// No text begins with this. The key of a nondeterministic collation does not tell its text, so a value that is made of a key
@@ -30,7 +26,7 @@ impl SqlType {
         }
     }
 
-    /// Whether [`SqlType::collated`] can give it one.
+    /// Whether it can be declared with one. A `citext` only gets that of its database, to be ordered.
     pub fn is_collatable(&self) -> bool {
         let own = self.without_array();
         own.collation().is_some() || own.is_string() && *own != SqlType::InternalChar
@@ -57,11 +53,34 @@ impl SqlType {
             SqlType::Text | SqlType::Name | SqlType::Unknown => 0,
             SqlType::Varchar(_) => 1,
             SqlType::Char(_) => 2,
+            _ if CITEXT.is(&plain) => 3,
             _ => return plain,
         };
         kinds(collation)[form]
             .sql_type()
             .with_typmod(plain.typmod())
+    }
+}
+
+impl Datum {
+    /// As [`Datum::as_str`], and the text of a `citext`.
+    pub fn any_text(&self) -> Option<&str> {
+        match self {
+            Datum::Packed(own) if *own.kind == CITEXT => std::str::from_utf8(&own.bytes).ok(),
+            _ => self.as_str(),
+        }
+    }
+
+    /// The plain value, if this is one with a collation.
+    pub fn uncollated(&self) -> Option<Datum> {
+        let Datum::Packed(own) = self else {
+            return None;
+        };
+        let text = own.collated_text()?;
+        Some(match own.kind.oid == CITEXT.oid {
+            true => CITEXT.datum(&own.bytes),
+            false => text.into(),
+        })
     }
 }
 
@@ -77,7 +96,7 @@ impl Packed {
         let is_text = |value: &Packed| value.bytes.first() != Some(&ONLY_KEY);
         match self.kind.collation {
             Some(collation) if is_text(self) && is_text(other) => {
-                collation.compare(compared(self), compared(other))
+                collation.compare(&compared(self), &compared(other))
             }
             _ => self.key().cmp(&other.key()),
         }
@@ -89,21 +108,28 @@ pub(crate) fn kind_of(collation: &'static Collation, oid: u32) -> Option<&'stati
     kinds(collation).iter().find(|kind| kind.oid == oid)
 }
 
-fn kinds(collation: &'static Collation) -> &'static [Kind; 3] {
+fn kinds(collation: &'static Collation) -> &'static [Kind; 4] {
     collation.kinds.get_or_init(|| {
-        FORMS.map(|(plain, name, display)| Kind {
+        let forms = [
+            (SqlType::Text, "text", "text"),
+            (SqlType::Varchar(None), "varchar", "character varying"),
+            (SqlType::BPCHAR, "bpchar", "character"),
+            (CITEXT.sql_type(), "citext", "citext"),
+        ];
+        forms.map(|(plain, name, display)| Kind {
             display,
             collation: Some(collation),
             preferred: plain.is_preferred(),
             // That of the plain type, with its header.
-            modifier: (plain != SqlType::Text).then_some(length as fn(i64) -> Result<u32>),
+            modifier: matches!(plain.oid(), VARCHAR_OID | BPCHAR_OID)
+                .then_some(length as fn(i64) -> Result<u32>),
             parse: |text, kind, _| Ok(kind.datum(text.as_bytes())),
             receive,
             from_key,
             show: |value, _| Ok(String::from_utf8_lossy(&value.bytes).into_owned()),
             key,
             fit,
-            ..Kind::of::<super::citext::Citext>(name, plain.oid(), plain.array_oid(), 'S')
+            ..Kind::of::<Citext>(name, plain.oid(), plain.array_oid(), 'S')
         })
     })
 }
@@ -116,18 +142,24 @@ fn plain(kind: &Kind) -> SqlType {
     match kind.oid {
         VARCHAR_OID => SqlType::Varchar(None),
         BPCHAR_OID => SqlType::BPCHAR,
+        oid if oid == CITEXT.oid => CITEXT.sql_type(),
         _ => SqlType::Text,
     }
 }
 
-/// Blanks at the end of a `char` do not count.
-fn compared(value: &Packed) -> &[u8] {
+/// Blanks at the end of a `char` do not count, nor does the case of a `citext`.
+fn compared(value: &Packed) -> Cow<'_, [u8]> {
+    if value.kind.oid == CITEXT.oid {
+        return folded(&String::from_utf8_lossy(&value.bytes))
+            .into_bytes()
+            .into();
+    }
     let blanks = value
         .bytes
         .iter()
         .rev()
         .take_while(|byte| value.kind.oid == BPCHAR_OID && **byte == b' ');
-    &value.bytes[..value.bytes.len() - blanks.count()]
+    Cow::Borrowed(&value.bytes[..value.bytes.len() - blanks.count()])
 }
 
 fn receive(bytes: &mut Reader<'_>, kind: &'static Kind) -> Result<Datum> {
@@ -137,7 +169,7 @@ fn receive(bytes: &mut Reader<'_>, kind: &'static Kind) -> Result<Datum> {
 fn key(value: &Packed) -> Result<Vec<u8>> {
     Ok(match (value.bytes.split_first(), value.kind.collation) {
         (Some((&ONLY_KEY, key)), _) => key.to_vec(),
-        (_, Some(collation)) => collation.key(compared(value)),
+        (_, Some(collation)) => collation.key(&compared(value)),
         (_, None) => value.bytes.to_vec(),
     })
 }

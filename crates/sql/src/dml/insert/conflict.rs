@@ -342,7 +342,13 @@ fn infer_clause(
         for column in &index.columns {
             own.push(match &column.key {
                 IndexKey::Column(position) => column_key(*position),
-                IndexKey::Expression(text, _) => bound(&parse_expression(text)?)?,
+                IndexKey::Expression(text, _) => {
+                    let key = parse_expression(text)?;
+                    match bound(&key)? {
+                        whole if keys.contains(&whole) => whole,
+                        _ => bound(uncollated(&key))?,
+                    }
+                }
             });
         }
         let implied = match &index.predicate {
@@ -424,7 +430,10 @@ fn infer(table: &Table, wanted: &BTreeSet<usize>) -> Result<Vec<Option<usize>>> 
     for (number, index) in table.indexes.iter().enumerate() {
         let columns = index.columns.iter().map(|column| match &column.key {
             IndexKey::Column(position) => Some(*position),
-            IndexKey::Expression(..) => None,
+            IndexKey::Expression(text, _) => match uncollated(&parse_expression(text).ok()?) {
+                ast::Expr::Identifier(name) => table.column_position(&names::fold(name)),
+                _ => None,
+            },
         });
         let columns: Option<BTreeSet<usize>> = columns.collect();
         let is_whole = index.predicate.is_none() && index.valid;
@@ -433,6 +442,14 @@ fn infer(table: &Table, wanted: &BTreeSet<usize>) -> Result<Vec<Option<usize>>> 
         }
     }
     some_arbiter(found)
+}
+
+/// A key that is named without a collation means those with any.
+fn uncollated(mut key: &ast::Expr) -> &ast::Expr {
+    while let ast::Expr::Nested(inner) | ast::Expr::Collate { expr: inner, .. } = key {
+        key = inner;
+    }
+    key
 }
 
 fn is_arbiter(index: &Index) -> bool {
