@@ -57,13 +57,15 @@ pub enum Key {
     Outermost(String),
     /// One further in: the same for all that is bound from it.
     Inner(Arc<()>),
+    /// The same for the call of a routine in FROM, which still counts as a call of the query that reads it.
+    Call(Arc<()>),
 }
 
 impl PartialEq for Key {
     fn eq(&self, other: &Self) -> bool {
         match (self, other) {
             (Key::Outermost(a), Key::Outermost(b)) => a == b,
-            (Key::Inner(a), Key::Inner(b)) => Arc::ptr_eq(a, b),
+            (Key::Inner(a), Key::Inner(b)) | (Key::Call(a), Key::Call(b)) => Arc::ptr_eq(a, b),
             _ => false,
         }
     }
@@ -130,6 +132,20 @@ pub(super) fn table(
     if !free_references(&bound.plan).is_empty() || reads_working_table(&bound.plan) {
         return Ok(bound);
     }
+    let key = match outermost {
+        Some(name) => Key::Outermost(name.to_string()),
+        None => Key::Inner(Arc::new(())),
+    };
+    kept(qualifier, bound, key, ctid_columns)
+}
+
+/// The same for a query that is known to take nothing from outside.
+pub(super) fn kept(
+    qualifier: String,
+    bound: Bound,
+    key: Key,
+    ctid_columns: &mut BTreeSet<String>,
+) -> Result<Bound> {
     let shown = bound
         .columns
         .iter()
@@ -154,10 +170,7 @@ pub(super) fn table(
         columns.push(OutputColumn { internal, ..column });
     }
     let rows = QueryRows {
-        key: match outermost {
-            Some(name) => Key::Outermost(name.to_string()),
-            None => Key::Inner(Arc::new(())),
-        },
+        key,
         name: qualifier.clone(),
         plan: inner,
         bound: ordered,
@@ -196,6 +209,15 @@ fn is_working_table(scan: &TableScan) -> bool {
 /// The WITH query behind a scan's source, as it was bound.
 pub(crate) fn query_of(source: &Arc<dyn TableSource>) -> Option<&LogicalPlan> {
     behind(source).map(|rows| &rows.bound)
+}
+
+/// The call whose kept rows a node scans.
+pub(super) fn call_of(node: &LogicalPlan) -> Option<&LogicalPlan> {
+    let LogicalPlan::TableScan(scan) = node else {
+        return None;
+    };
+    let rows = behind(&scan.source)?;
+    matches!(rows.key, Key::Call(_)).then_some(&rows.bound)
 }
 
 pub(crate) fn key_of(source: &Arc<dyn TableSource>) -> Option<Key> {

@@ -1,13 +1,14 @@
 //! Functions in FROM, with ordinality, over columns of the items to their left.
 
 use super::array_forms::to_unnest;
-use super::binder::Binder;
+use super::binder::{Binder, Bound, OutputColumn};
+use super::common_rows::{self, Key, reads_working_table};
 use super::errors::from_datafusion;
 use super::expressions::Site;
 use super::from::{Factor, Left};
 use super::from_tables::column_aliases;
 use super::functions::FunctionUdf;
-use super::in_order::has_blocking_call;
+use super::in_order::{calls_volatile_routine, has_blocking_call};
 use super::names::fold;
 use super::scope::{Relation, Scope, Typed, Visible};
 use super::set_functions::SetColumns;
@@ -156,6 +157,14 @@ impl Binder<'_> {
         }
         let relation = TableReference::bare(qualifier.clone());
         if !uses_left {
+            let in_recursion =
+                || (self.common_tables.iter()).any(|it| reads_working_table(&it.bound.plan));
+            if self.acts.is_none()
+                && calls_volatile_routine(builder.plan())
+                && (parent.is_some() || in_recursion())
+            {
+                builder = self.called_once(builder, &columns, internal)?;
+            }
             builder = builder.alias(relation.clone()).map_err(from_datafusion)?;
         }
         let plan = builder.build().map_err(from_datafusion)?;
@@ -202,6 +211,42 @@ impl Binder<'_> {
 }
 
 impl Binder<'_> {
+    /// Keeps the rows of a call for all runs of its subquery or recursion, unless it takes values from outside of that.
+    fn called_once(
+        &mut self,
+        builder: LogicalPlanBuilder,
+        columns: &[(String, SqlType)],
+        internal: impl Fn(usize) -> String,
+    ) -> Result<LogicalPlanBuilder> {
+        if !super::nested::free_references(builder.plan()).is_empty()
+            || reads_working_table(builder.plan())
+        {
+            return Ok(builder);
+        }
+        let columns = columns
+            .iter()
+            .enumerate()
+            .map(|(at, (name, ty))| OutputColumn {
+                name: name.clone(),
+                internal: internal(at),
+                ty: ty.clone(),
+                declared_modifier: false,
+                table: 0,
+                attribute: 0,
+            });
+        let call = Bound {
+            plan: builder.build().map_err(from_datafusion)?,
+            columns: columns.collect(),
+        };
+        let (qualifier, key) = (self.qualifier("called rows"), Key::Call(Arc::new(())));
+        let kept = common_rows::kept(qualifier, call, key, &mut self.ctid_columns)?.plan;
+        let named = (kept.schema().columns().into_iter().enumerate())
+            .map(|(at, column)| Expr::Column(column).alias(internal(at)));
+        LogicalPlanBuilder::from(kept)
+            .project(named)
+            .map_err(from_datafusion)
+    }
+
     /// The columns of a function of any kind, and whether they are sets.
     fn function_columns(
         &mut self,

@@ -272,6 +272,10 @@ fn plan_has_call(plan: &LogicalPlan, test: fn(&ScalarFunction) -> bool) -> bool 
 pub(super) fn site_of_call(plan: &LogicalPlan, test: fn(&ScalarFunction) -> bool) -> Option<usize> {
     let mut site = None;
     let walked = plan.apply_throughout(|node| {
+        site = super::common_rows::call_of(node).and_then(|call| site_of_call(call, test));
+        if site.is_some() {
+            return Ok(TreeNodeRecursion::Stop);
+        }
         node.apply_to_expressions(|expr| {
             site = call_in(expr, test);
             Ok(match site {
