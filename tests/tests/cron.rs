@@ -1,4 +1,4 @@
-//! A cron job in a simulated cluster whose first machine dies.
+//! Cron jobs in a simulated cluster whose first machine dies, or whose leases move.
 
 use crate::sagas::node::{Members, Node, simulate};
 use parking_lot::Mutex;
@@ -6,6 +6,7 @@ use sim::cluster_world::guest::{Guest, Seat};
 use sim::cluster_world::{Fault, Options};
 use sim::executor::NodeId;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 const SECOND: u64 = 1_000_000_000;
 
@@ -63,4 +64,65 @@ fn runs_go_on_at_another_node_and_do_not_overlap() {
         ..Options::default()
     };
     simulate(1, &options, Arc::new(Counter::default())).unwrap_or_else(|it| panic!("{it}"));
+}
+
+/// The first lease holder gives its leases up, and waits until the launcher has another owner and no commits.
+#[derive(Default)]
+struct Mover {
+    members: Members,
+    has_moved: AtomicBool,
+    runs: Mutex<Option<Vec<String>>>,
+}
+
+impl Guest for Mover {
+    fn start(self: Arc<Self>, seat: Seat) {
+        let spawn = Arc::clone(&seat.env.spawn);
+        let life = async move {
+            let node = Node::open(seat, Arc::clone(&self.members)).await;
+            let setup = "CREATE EXTENSION IF NOT EXISTS pg_cron; SELECT cron.schedule('boot', '@reboot', '')";
+            while node.run(&mut None, setup).await.is_err() {}
+            node.sleep(3000).await;
+            let shards = node.instance.coordinator.shards();
+            if !shards.holds_lease(&sql::catalog::store::jobs().start)
+                || self.has_moved.swap(true, Relaxed)
+            {
+                // The instance lives as long as this task.
+                return std::future::pending::<()>().await;
+            }
+            node.store.give_up_leases().await;
+            let mut before = Vec::new();
+            loop {
+                node.sleep(4000).await;
+                let jobs = sql::jobs::all(shards).await.unwrap_or_default();
+                if jobs == before && jobs.iter().any(|it| it.token > 1) {
+                    let runs = node
+                        .run(&mut None, "SELECT status FROM cron.job_run_details")
+                        .await;
+                    *self.runs.lock() = runs.ok();
+                }
+                before = jobs;
+            }
+        };
+        spawn.spawn("mover", Box::pin(life));
+    }
+
+    fn wind_down(&self) {}
+
+    fn verdict(&self) -> Option<Result<(), String>> {
+        Some(self.runs.lock().clone()?.pop().map_or(Ok(()), Err))
+    }
+
+    fn describe(&self) -> String {
+        format!("moved: {:?}", self.has_moved)
+    }
+}
+
+#[test]
+fn an_idle_launcher_follows_the_lease_without_a_reboot_and_writes_nothing() {
+    let options = Options {
+        fault_nanos: 10 * SECOND,
+        faults: Some(Vec::new()),
+        ..Options::default()
+    };
+    simulate(1, &options, Arc::new(Mover::default())).unwrap_or_else(|it| panic!("{it}"));
 }

@@ -11,6 +11,8 @@ use types::{Error, Result, SqlState};
 
 /// Of all sessions of a node. Each takes a file descriptor, of which the store must not run out.
 const MAX_LINKS: usize = 512;
+/// The last ones are for superusers: a link whose query was not waited for outlives its session.
+const RESERVED_LINKS: usize = 64;
 
 /// See the module.
 pub struct LinkClient {
@@ -50,11 +52,11 @@ impl LinkClient {
             let message = "only superusers may name files of the server in a connection string";
             return Err(Error::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         }
-        let place = Arc::clone(&self.places).try_acquire_owned();
-        let place = place.map_err(|_| {
-            not_connected(format!(
-                "A node has at most {MAX_LINKS} connections of dblink."
-            ))
+        let place = Arc::clone(&self.places).try_acquire_owned().ok();
+        let place =
+            place.filter(|_| to.is_trusted || self.places.available_permits() >= RESERVED_LINKS);
+        let place = place.ok_or_else(|| {
+            not_connected(format!("A node has at most {MAX_LINKS} connections of dblink, the last {RESERVED_LINKS} for superusers."))
         })?;
         let connection = Connection::open(&settings).await;
         let connection = connection.map_err(|failure| not_connected(&error(failure).message))?;

@@ -99,8 +99,13 @@ impl Connection {
             has_used_password,
             parameters: BTreeMap::new(),
         };
-        connection.rows(&mut print_aside).await?;
-        Ok(connection)
+        loop {
+            match connection.next().await? {
+                Answer::Ready => return Ok(connection),
+                answer if settings.prints_notices => print_aside(answer),
+                _ => {}
+            }
+        }
     }
 
     pub fn settings(&self) -> &Settings {
@@ -157,10 +162,6 @@ impl Connection {
         hear: &mut (dyn FnMut(Answer) + Send),
     ) -> Result<Vec<Row>, Failure> {
         self.begin(sql).await?;
-        self.rows(hear).await
-    }
-
-    async fn rows(&mut self, hear: &mut (dyn FnMut(Answer) + Send)) -> Result<Vec<Row>, Failure> {
         let mut rows = Vec::new();
         loop {
             match self.next().await? {

@@ -71,6 +71,8 @@ pub struct Settings {
     /// The connection is for logical replication.
     pub(super) replicates: bool,
     pub(super) max_message_bytes: usize,
+    /// The notices of a login go to the standard error. That of a node is its log.
+    pub(super) prints_notices: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -158,6 +160,7 @@ impl Settings {
             }
         }
         settings.max_message_bytes = MAX_LINK_MESSAGE_BYTES;
+        settings.prints_notices = false;
         Ok(settings)
     }
 
@@ -278,6 +281,7 @@ impl Settings {
             identity,
             replicates: false,
             max_message_bytes: usize::MAX,
+            prints_notices: true,
             channel_binding: match take("channel_binding").as_deref() {
                 Some("disable") => Binding::Disable,
                 None | Some("prefer") => Binding::Prefer,

@@ -4,7 +4,7 @@ use super::run::{self, CronJob, Run};
 use super::timing::{SECOND_MICROS, Timing};
 use super::{Configuration, EXTENSION};
 use crate::instance::Instance;
-use crate::jobs::work::Work;
+use crate::jobs::work::{CronPosition, Work};
 use crate::jobs::{self, Job};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -16,9 +16,12 @@ use types::Result;
 const GRACE_MICROS: i64 = 60 * SECOND_MICROS;
 /// A clock that goes back by more was wrong before: moments come again, rather than none for so long.
 const CORRECTION_MICROS: i64 = 3 * 3600 * SECOND_MICROS;
+/// Rounds away from the lease holder after which a launcher hands over. Leases also move while a whole cluster stops.
+const MIN_ROUNDS_AWAY: u32 = 5;
 
 /// Gives each database that is to have a launcher one, however it came by the extension. `known`: all jobs.
 pub(crate) async fn want_all(instance: &Instance, known: &[Job]) -> Result<()> {
+    // It reads only after a definition at another node, of which a node without clients would never learn.
     instance.catch_up().await?;
     let catalog = instance.catalog.current();
     let installed = catalog
@@ -39,7 +42,10 @@ pub(crate) async fn want_all(instance: &Instance, known: &[Job]) -> Result<()> {
         let now = whole_second(instance);
         let job = Job {
             id,
-            work: Work::Cron(now),
+            work: Work::Cron(CronPosition {
+                through_micros: now,
+                is_held: false,
+            }),
             command: EXTENSION.into(),
             database,
             pid: 0,
@@ -55,13 +61,15 @@ pub(crate) async fn want_all(instance: &Instance, known: &[Job]) -> Result<()> {
     Ok(())
 }
 
-/// Until the extension is dropped, or another instance has the job. Runs that have begun go on in the second case.
-pub(crate) async fn work(weak: &Weak<Instance>, job: Job, through_micros: i64) {
+/// Until the extension is dropped, the job is handed over, or another instance has taken it. Runs go on in the last case.
+pub(crate) async fn work(weak: &Weak<Instance>, job: Job, position: CronPosition) {
     let mut launcher = Launcher {
-        is_restarted: job.token > 1,
         job,
-        through_micros,
-        is_kept: true,
+        through_micros: position.through_micros,
+        is_kept: false,
+        has_begun: false,
+        is_restarted: position.is_held,
+        rounds_away: 0,
         entries: BTreeMap::new(),
     };
     let mut has_failed = false;
@@ -85,10 +93,14 @@ struct Launcher {
     job: Job,
     /// All moments up to this one have been looked at.
     through_micros: i64,
-    /// Since the job's row was written, no moment has come and no schedule has changed.
+    /// Since the job's row was written, no moment of a pattern has come and no schedule has changed.
     is_kept: bool,
-    /// It follows another owner, and has not read the table yet.
+    /// It has read the table.
+    has_begun: bool,
+    /// It follows an owner that was lost, and has not begun.
     is_restarted: bool,
+    /// Since its node last had the lease of the job's row.
+    rounds_away: u32,
     /// By the ids of the active cron jobs.
     entries: BTreeMap<i64, Entry>,
 }
@@ -118,17 +130,30 @@ impl Launcher {
             return keep(instance, &mut ended).await.map(|_| false);
         }
         let active = CronJob::active(instance, self.job.database).await?;
-        if self.is_restarted {
+        // A copy of a database has the runs of its original, too.
+        if !std::mem::replace(&mut self.has_begun, true) {
             run::close_lost(instance, self.job.database);
         }
         self.follow(&active);
+        self.rounds_away = match instance.holds_lease_of_jobs() {
+            true => 0,
+            false => self.rounds_away.saturating_add(1),
+        };
+        let is_idle = |it: &Entry| it.run.is_none() && it.due_micros.is_none();
+        if self.rounds_away >= MIN_ROUNDS_AWAY && self.entries.values().all(is_idle) {
+            return self.keep_position(instance, false).await.map(|_| false);
+        }
         self.advance(&active, now, &configuration);
-        if !self.is_kept {
-            self.job.work = Work::Cron(self.through_micros);
-            if !keep(instance, &mut self.job).await? {
-                return Ok(false);
-            }
-            self.is_kept = true;
+        let is_own = if !self.is_kept {
+            self.keep_position(instance, true).await?
+        } else if self.entries.values().any(|it| it.due_micros.is_some()) {
+            let stored = jobs::read(instance.coordinator.shards(), self.job.id).await?;
+            stored.is_some_and(|it| it.token == self.job.token)
+        } else {
+            true
+        };
+        if !is_own {
+            return Ok(false);
         }
         let most = configuration
             .text("cron.max_running_jobs")
@@ -136,6 +161,18 @@ impl Launcher {
             .unwrap_or(0);
         self.start_due(instance, active, most);
         Ok(true)
+    }
+
+    /// `false`: another instance has the job.
+    async fn keep_position(&mut self, instance: &Instance, is_held: bool) -> Result<bool> {
+        self.job.work = Work::Cron(CronPosition {
+            through_micros: self.through_micros,
+            is_held,
+        });
+        // A commit that fails may have had its effect.
+        self.is_kept = false;
+        self.is_kept = keep(instance, &mut self.job).await?;
+        Ok(self.is_kept)
     }
 
     /// Forgets the runs that have ended, and cancels those of cron jobs that are not active any more.
@@ -169,10 +206,13 @@ impl Launcher {
                 next.inspect_err(|error| tracing::warn!("cron job {id} will not run: {error}"))
                     .unwrap_or(None)
             };
+            // An interval begins anew with each launcher, so its moments need no commit.
+            let is_interval = || matches!(Timing::parse(&job.schedule), Ok(Timing::Seconds(_)));
             let entry = self.entries.entry(*id).or_default();
             let schedule = (job.schedule.clone(), time_zone.clone());
             if entry.schedule != schedule || from != self.through_micros {
-                (entry.schedule, entry.next_micros) = (schedule, after(from));
+                let since = if is_interval() { now } else { from };
+                (entry.schedule, entry.next_micros) = (schedule, after(since));
                 self.is_kept = false;
             }
             if self.is_restarted && matches!(Timing::parse(&job.schedule), Ok(Timing::Restart)) {
@@ -181,7 +221,7 @@ impl Launcher {
             if let Some(moment) = entry.next_micros.filter(|it| *it <= now) {
                 entry.due_micros.get_or_insert(moment);
                 entry.next_micros = after(now);
-                self.is_kept = false;
+                self.is_kept &= is_interval();
             }
             entry.due_micros.take_if(|_| !launches);
         }

@@ -6,6 +6,7 @@
 //!
 //! # What it guarantees
 //! - **A moment starts at most one run.** The launcher commits how far it has come, under its fencing token, before it starts any.
+//!   Intervals of seconds need no commit: the next launcher waits a whole one.
 //! - **Runs of one cron job do not overlap.** The session of each holds an advisory lock, so the next launcher's runs wait for it.
 //!   A run that has lost the lock, as its node was out of reach, finds that out before it commits.
 //! - **A run has the rights of a login of its role**, and no others.
@@ -51,9 +52,14 @@ impl Configuration {
             return Err(crate::access::denied("cannot schedule jobs as superuser")
                 .detail("The setting cron.enable_superuser_jobs is off."));
         }
-        // Or each copy of a database would run the original's cron jobs once more.
-        let target = catalog.database_by_name(database);
-        if target.is_some_and(|it| it.oid != home && self.serves(catalog, it.oid)) {
+        // Or each copy of a database would run the original's cron jobs once more, or those of a template within that.
+        let only = self.text("cron.database_name");
+        let target = catalog
+            .database_by_name(database)
+            .filter(|it| it.oid != home);
+        if target.is_some_and(|it| catalog.extension_by_name(it.oid, EXTENSION).is_some())
+            && (only.is_empty() || only == database)
+        {
             let message = format!("database \"{database}\" has its own extension pg_cron");
             return Err(
                 Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)

@@ -205,12 +205,28 @@ impl Runner {
     }
 
     async fn execute(&self, session: &mut Session) -> Result<String> {
+        let (statement, end) = (session.cancel_token(), session.end_token());
+        self.canceled.check()?;
+        end.check().map_err(|_| end.last_words())?;
         // The command may compute without a pause, so another task passes a cancellation on. Its commit is not interrupted.
-        let (statement, canceled) = (session.cancel_token(), (*self.canceled).clone());
-        let (_running, ended) = futures::channel::oneshot::channel::<()>();
+        let (canceled, clock) = (
+            (*self.canceled).clone(),
+            Arc::clone(&self.instance.env.clock),
+        );
+        let (_running, mut ended) = futures::channel::oneshot::channel::<()>();
         let relay = async move {
-            if let Either::Left(_) = select(pin!(canceled.canceled()), ended).await {
+            let (canceled, terminated) = (pin!(canceled.canceled()), pin!(end.canceled()));
+            let mut goes_on = matches!(
+                select(select(canceled, terminated), &mut ended).await,
+                Either::Left(_)
+            );
+            // Each statement begins by forgetting what was canceled before it.
+            while goes_on {
                 statement.cancel();
+                goes_on = matches!(
+                    select(clock.sleep(PAUSE), &mut ended).await,
+                    Either::Left(_)
+                );
             }
         };
         self.instance.env.spawn.spawn("cron", Box::pin(relay));

@@ -1,6 +1,7 @@
 //! The schedules of pg_cron, as patterns of [`saga::Schedule`].
 
 use saga::{Missed, Schedule};
+use std::collections::BTreeSet;
 use types::{Error, Result, SqlState};
 
 pub(super) const SECOND_MICROS: i64 = 1_000_000;
@@ -15,6 +16,7 @@ const FIELDS: [(usize, usize, &str); 5] = [
     (1, 12, "jan feb mar apr may jun jul aug sep oct nov dec"),
     (0, 7, "sun mon tue wed thu fri sat"),
 ];
+const LONGEST_MONTHS_DAYS: [usize; 12] = [31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
 
 /// When a cron job is due.
 pub(crate) enum Timing {
@@ -22,6 +24,8 @@ pub(crate) enum Timing {
     Seconds(i64),
     /// When a launcher goes on after the loss of its node.
     Restart,
+    /// As the 30th of February, which the calendar would look for in thousands of years.
+    Never,
 }
 
 impl Timing {
@@ -37,12 +41,12 @@ impl Timing {
         })
     }
 
-    /// Its first moment after this one, in Unix microseconds. 22023 if it has none, or the zone has no name.
+    /// Its first moment after this one, in Unix microseconds. 22023 if the zone has no name.
     pub(super) fn after(&self, micros: i64, time_zone: &str) -> Result<Option<i64>> {
         Ok(match self {
             Timing::Pattern(it) => Schedule::new(it, time_zone, Missed::Skip, micros)?.next_micros,
             Timing::Seconds(seconds) => Some(micros + seconds * SECOND_MICROS),
-            Timing::Restart => None,
+            Timing::Restart | Timing::Never => None,
         })
     }
 
@@ -61,18 +65,21 @@ impl Timing {
             // pg_cron overlooks what follows the fifth field.
             [minute, hour, day, month, weekday, ..] => {
                 // Either the day or the weekday must fit, unless one of them begins with a star.
-                let both = if day.starts_with('*') || weekday.starts_with('*') {
-                    "+"
-                } else {
-                    ""
+                let needs_both = day.starts_with('*') || weekday.starts_with('*');
+                let (minute, hour) = (listed(&field(minute, 0)?), listed(&field(hour, 1)?));
+                let (months, weekday) = (field(month, 3)?, listed(&field(weekday, 4)?));
+                let (first_day, day) = match day {
+                    "$" => (1, "L".to_owned()),
+                    _ => field(day, 2).and_then(|it| Some((*it.first()?, listed(&it))))?,
                 };
-                let day = if day == "$" {
-                    "L".into()
-                } else {
-                    field(day, 2)?
-                };
-                let (minute, hour) = (field(minute, 0)?, field(hour, 1)?);
-                let (month, weekday) = (field(month, 3)?, field(weekday, 4)?);
+                if needs_both
+                    && months
+                        .iter()
+                        .all(|it| LONGEST_MONTHS_DAYS[it - 1] < first_day)
+                {
+                    return Some(Timing::Never);
+                }
+                let (month, both) = (listed(&months), if needs_both { "+" } else { "" });
                 Some(Timing::Pattern(format!(
                     "{minute} {hour} {day} {month} {both}{weekday}"
                 )))
@@ -82,15 +89,15 @@ impl Timing {
     }
 }
 
-/// A list of values, ranges and steps, as a list of numbers.
-fn field(text: &str, place: usize) -> Option<String> {
+/// The numbers in a list of values, ranges and steps.
+fn field(text: &str, place: usize) -> Option<BTreeSet<usize>> {
     let (least, most, names) = FIELDS[place];
     let value = |word: &str| {
         let named = names.split_whitespace().position(|it| it == word);
         let value = named.map(|it| least + it).or_else(|| word.parse().ok());
         value.filter(|it| (least..=most).contains(it))
     };
-    let mut values = std::collections::BTreeSet::new();
+    let mut values = BTreeSet::new();
     for part in text.split(',') {
         let (range, step) = part.split_once('/').unwrap_or((part, "1"));
         let step: usize = step.parse().ok().filter(|it| (1..=most).contains(it))?;
@@ -101,7 +108,11 @@ fn field(text: &str, place: usize) -> Option<String> {
         };
         values.extend((first..=last).step_by(step));
     }
-    (!values.is_empty()).then(|| Vec::from_iter(values.iter().map(usize::to_string)).join(","))
+    (!values.is_empty()).then_some(values)
+}
+
+fn listed(values: &BTreeSet<usize>) -> String {
+    Vec::from_iter(values.iter().map(usize::to_string)).join(",")
 }
 
 #[cfg(test)]
@@ -119,9 +130,12 @@ mod tests {
             ("0 0 9 * MON", 5),
             ("0 0 */2 * sun", 11),
             ("0 0 1 feb-dec/3 *", 32),
+            ("0 0 30 2 mon", 33),
+            ("0 0 29 2 *", 790),
         ] {
             let next = Timing::parse(text).and_then(|it| it.after(0, "GMT"));
             assert_eq!(next, Ok(Some((day - 1) * DAY_MICROS)), "{text}");
         }
+        assert!(matches!(Timing::parse("0 0 31 2,4 *"), Ok(Timing::Never)));
     }
 }

@@ -1,5 +1,6 @@
 //! Who owns jobs, and who takes them over: see [`super`].
 
+use super::work::Work;
 use super::{Job, all, lock, read, write};
 use crate::cancel::CancelToken;
 use crate::catalog::descriptor::ObjectId;
@@ -67,7 +68,8 @@ impl Instance {
     }
 
     async fn look_after_jobs(self: &Arc<Self>, seen: &mut BTreeMap<ObjectId, Seen>) -> Result<()> {
-        if self.coordinator.shards().is_elsewhere(&store::jobs().start) {
+        let holds_lease = self.holds_lease_of_jobs();
+        if !holds_lease && self.coordinator.shards().is_elsewhere(&store::jobs().start) {
             seen.clear();
             return Ok(());
         }
@@ -80,7 +82,9 @@ impl Instance {
             self.forget_job(job.id).await?;
         }
         for job in jobs.iter().filter(|job| job.end.is_none()) {
-            if self.jobs.owned.lock().get(&job.id) == Some(&job.token) {
+            if self.jobs.owned.lock().get(&job.id) == Some(&job.token)
+                || is_quiet(job) && !holds_lease
+            {
                 continue;
             }
             let now = Seen {
@@ -101,6 +105,11 @@ impl Instance {
         }
         crate::backup::schedules::start_due(self).await?;
         crate::cron::launcher::want_all(self, &jobs).await
+    }
+
+    /// Whether this is the instance that takes over from lost owners.
+    pub(crate) fn holds_lease_of_jobs(&self) -> bool {
+        self.coordinator.shards().holds_lease(&store::jobs().start)
     }
 
     /// Makes this instance the owner of a job that still looks as it was seen.
@@ -167,7 +176,8 @@ impl Instance {
         if job.canceled {
             cancel.cancel();
         }
-        if *last == Some(job.beats) && job.end.is_none() {
+        let is_watched = !(is_quiet(&job) && self.holds_lease_of_jobs());
+        if is_watched && *last == Some(job.beats) && job.end.is_none() {
             job.beats += 1;
             write(&mut txn, &job)?;
             txn.commit().await?;
@@ -237,6 +247,11 @@ impl Instance {
             select(select(changed, pause), canceled).await;
         }
     }
+}
+
+/// Whether only the lease holder may take the job over, and so needs no beats while it is the owner itself.
+fn is_quiet(job: &Job) -> bool {
+    matches!(job.work, Work::Cron(_))
 }
 
 async fn beat(weak: &Weak<Instance>, id: ObjectId, token: u64, cancel: &CancelToken) {

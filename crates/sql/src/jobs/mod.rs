@@ -22,7 +22,7 @@
 //! # How a lost owner is noticed
 //! An owner that has not changed the row for half a second counts its `beats` up. The instance at the lease holder of the
 //! system's keys looks at all rows twice a second, which takes it no message, and takes over what has not changed for a second
-//! and a half of its own time. No clocks are compared.
+//! and a half of its own time. No clocks are compared. A launcher of pg_cron never ends, so it moves to that instance, and has no beats there.
 //!
 //! # Standing jobs
 //! The partitions of sagas are jobs that never end (`standing`), and beats would be writes without end. So the row of such a job

@@ -18,10 +18,19 @@ pub enum Work {
     Backup,
     /// That of this name in the job's database, until it is altered ([`crate::subscriptions`]).
     Subscription(String),
-    /// The launcher of pg_cron in the job's database, which has seen to all moments up to this one; Unix microseconds.
-    Cron(i64),
+    /// The launcher of pg_cron in the job's database.
+    Cron(CronPosition),
     /// What a job is left with that cannot even be undone.
     Nothing,
+}
+
+/// What a launcher leaves for the next one.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct CronPosition {
+    /// No moment of a pattern up to this one may start a run any more. Unix microseconds.
+    pub through_micros: i64,
+    /// A launcher has begun and not handed over: who finds it so follows one that was lost.
+    pub is_held: bool,
 }
 
 /// Entries for the rows that a table had when it got an index.

@@ -38,8 +38,8 @@ pub(crate) async fn work(weak: &Weak<Instance>, mut job: Job, canceled: &CancelT
         ))
         .await;
     }
-    if let Work::Cron(through_micros) = job.work {
-        return Box::pin(crate::cron::launcher::work(weak, job, through_micros)).await;
+    if let Work::Cron(position) = job.work {
+        return Box::pin(crate::cron::launcher::work(weak, job, position)).await;
     }
     let mut failure: Option<Error> = None;
     let (mut rest, mut retries) = (FIRST_REST, 0);
