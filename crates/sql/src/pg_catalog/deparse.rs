@@ -39,6 +39,20 @@ pub fn default_text(
         {
             expression_text::shown(&name_sequences(catalog, settings, expression), None)
         }
+        // Behind DEFAULT these need parentheses, also where they are shown as they were written.
+        Ok(
+            Expr::AnyOp { .. }
+            | Expr::AllOp { .. }
+            | Expr::AtTimeZone { .. }
+            | Expr::Between { .. }
+            | Expr::BinaryOp { .. }
+            | Expr::ILike { .. }
+            | Expr::InList { .. }
+            | Expr::IsNotNull(_)
+            | Expr::IsNull(_)
+            | Expr::Like { .. }
+            | Expr::UnaryOp { .. },
+        ) => expression_text::shown(&format!("({text})"), None),
         _ => expression_text::shown(text, None),
     }
 }

@@ -17,8 +17,12 @@ use crate::catalog::descriptor::Table;
 use crate::ddl::parse_expression;
 use crate::query::casts::is_read_by_the_clock;
 use crate::query::type_names;
+use signatures::Signature;
 use sqlparser::ast::DataType;
 use types::{Datum, FormatContext, SqlType};
+
+/// Of an operand that IN or BETWEEN repeats. Without a bound, the text of nested ones would double with each level.
+const MAX_REPEATED_BYTES: usize = 2048;
 
 /// An expression's text as `pg_get_expr` shows it. `table` has the columns that it names.
 pub fn shown(text: &str, table: Option<&Table>) -> String {
@@ -33,6 +37,20 @@ pub fn shown_as(text: &str, table: Option<&Table>, pretty: bool) -> String {
             table,
             pretty,
             value: None,
+            is_converted: false,
+        },
+    )
+}
+
+/// The same for a text that a catalog has shown.
+pub fn shown_again(text: &str, table: Option<&Table>, pretty: bool) -> String {
+    written(
+        text,
+        &Writer {
+            table,
+            pretty,
+            value: None,
+            is_converted: true,
         },
     )
 }
@@ -45,6 +63,7 @@ pub fn shown_of_domain(text: &str, base: &SqlType, pretty: bool) -> String {
             table: None,
             pretty,
             value: Some(base),
+            is_converted: false,
         },
     )
 }
@@ -67,9 +86,10 @@ fn written(text: &str, writer: &Writer<'_>) -> String {
         return syntax::readable(text);
     }
     let pretty = writer.pretty;
-    let part = parse_expression(text).ok();
-    let part = part.and_then(|expression| writer.write(&expression));
-    match part {
+    let Ok(expression) = parse_expression(text) else {
+        return syntax::readable(text);
+    };
+    match writer.write(&expression) {
         Some(part) if pretty => part.settled().text,
         Some(part) => writer.inside(part.settled(), Place::Operand),
         None => syntax::readable(text),
@@ -131,6 +151,10 @@ impl Part {
 
     fn null() -> Part {
         Part::new(Kind::Simple, "NULL".into(), SqlType::Unknown)
+    }
+
+    fn repeatable(self) -> Option<Part> {
+        (self.text.len() <= MAX_REPEATED_BYTES).then_some(self)
     }
 
     /// The type by which an operator or a function is chosen for it.
@@ -208,6 +232,8 @@ struct Writer<'t> {
     /// The type of VALUE, in the check of a domain.
     value: Option<&'t SqlType>,
     pretty: bool,
+    /// The text has its conversions, and names users' functions and operators as it does built-in ones.
+    is_converted: bool,
 }
 
 impl Writer<'_> {
@@ -219,6 +245,14 @@ impl Writer<'_> {
             .flat_map(|table| table.types())
             .chain(self.value);
         type_names::among(data_type, &known.collect::<Vec<_>>()).ok()
+    }
+
+    /// A signature that was found by a name, if that tells what is called.
+    fn certain(&self, found: Signature) -> Signature {
+        match self.is_converted {
+            true => Signature::default(),
+            false => found,
+        }
     }
 
     /// The part in parentheses, if it needs them at its place.

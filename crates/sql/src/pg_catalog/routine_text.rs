@@ -190,11 +190,11 @@ pub fn trigger_condition(
     pretty: bool,
 ) -> Option<String> {
     let text = trigger.when.as_ref()?;
-    let qualified =
-        Qualifier::new(ctx).and_then(|it| it.expression(as_table(ctx, relation).as_deref(), text));
+    let table = as_table(ctx, relation);
+    let qualified = Qualifier::new(ctx).and_then(|it| it.expression(table.as_deref(), text));
     Some(with_types(
         ctx,
-        &expression_text::shown_as(qualified.as_ref().unwrap_or(text), None, pretty),
+        &expression_text::shown_as(qualified.as_ref().unwrap_or(text), table.as_deref(), pretty),
     ))
 }
 

@@ -17,7 +17,8 @@ use types::{Error, Result, SqlState, Timestamp};
 const SUMMARY: u64 = 0;
 /// Open ids that are farther apart are read by separate scans: between them lie the tombstones of all others.
 const MAX_SCANNED_GAP: u64 = 512;
-/// How many of the last ids are known to be committed or aborted. Each aborted one takes a row.
+/// How many of the last ids are known to be committed or aborted. Each aborted one takes a row. A release with a higher number
+/// would take those whose rows are deleted for committed.
 const REMEMBERED_IDS: u64 = 1_000_000;
 /// Those who are waited for keep their lock only for a commit.
 const WAIT: WaitPolicy = WaitPolicy::Wait {

@@ -148,7 +148,7 @@ fn expression(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
     if qualified.is_none() && !pretty {
         return Ok(text(&with_types(ctx, given)));
     }
-    let shown = expression_text::shown_as(qualified.as_deref().unwrap_or(given), table, pretty);
+    let shown = expression_text::shown_again(qualified.as_deref().unwrap_or(given), table, pretty);
     Ok(text(&with_types(ctx, &syntax::readable(&shown))))
 }
 

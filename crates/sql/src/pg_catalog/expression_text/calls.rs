@@ -3,6 +3,7 @@
 use super::signatures::{Signature, shared_type};
 use super::{Kind, Part, Place, Writer, quoted};
 use crate::ddl::quote_ident;
+use crate::query::binder::unnested;
 use crate::query::names::object_name;
 use sqlparser::ast::{CaseWhen, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments};
 use types::SqlType;
@@ -80,7 +81,7 @@ impl Writer<'_> {
     }
 
     pub(super) fn call(&self, name: &str, arguments: Vec<Part>) -> Part {
-        let signature = Signature::of_function(name, &arguments);
+        let signature = self.certain(Signature::of_function(name, &arguments));
         let items = arguments.into_iter().enumerate();
         let items = Vec::from_iter(items.map(|(at, it)| self.item(it, signature.takes(at))));
         let text = format!("{}({})", quote_ident(name), items.join(", "));
@@ -117,7 +118,11 @@ impl Writer<'_> {
 
     /// `ARRAY[…]::to`, which casts each item: they need no type in common.
     pub(super) fn cast_array(&self, items: &[Expr], to: &SqlType) -> Option<Part> {
-        let (items, element) = (self.write_all(items)?, to.element_type()?);
+        let items = items.iter().map(|item| match unnested(item) {
+            Expr::Array(inner) => self.cast_array(&inner.elem, to),
+            _ => self.write(item),
+        });
+        let (items, element) = (items.collect::<Option<Vec<_>>>()?, to.element_type()?);
         let shared = shared_type(&items)
             .filter(|own| items.iter().all(|it| it.given().as_ref() == Some(own)));
         let is_single = |it: &Part| it.given().is_some_and(|own| !own.is_array());

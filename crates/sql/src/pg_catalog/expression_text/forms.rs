@@ -6,7 +6,6 @@ use crate::ddl::quote_ident;
 use crate::query::binder::unnested;
 use crate::query::literals::string_value;
 use crate::query::names::{fold, is_bare_function, object_name};
-use crate::query::predicates::symmetric_bound;
 use sqlparser::ast::{AccessExpr, DataType, Expr, Subscript, TrimWhereField, Value};
 use types::SqlType;
 
@@ -27,22 +26,23 @@ impl Writer<'_> {
                 self.value.map(SqlType::uncollated),
             ),
             // OLD and NEW in the condition of a trigger.
+            Expr::CompoundIdentifier(parts)
+                if let [row, column] = &parts[..]
+                    && matches!(fold(row).as_str(), "old" | "new") =>
+            {
+                let column = self.column(&fold(column));
+                let text = format!("{}.{}", fold(row), column.text);
+                Part::new(Kind::Simple, text, column.sql_type)
+            }
             Expr::CompoundIdentifier(parts) if self.table.is_none() => {
                 let parts: Vec<String> = parts.iter().map(|it| quote_ident(&fold(it))).collect();
                 Part::new(Kind::Simple, parts.join("."), None::<SqlType>)
             }
-            Expr::QualifiedWildcard(row, _) if self.table.is_none() => {
+            Expr::QualifiedWildcard(row, _) => {
                 let parts = Vec::from_iter(object_name(row).iter().map(|it| quote_ident(it)));
                 Part::new(Kind::Simple, parts.join(".") + ".*", None::<SqlType>)
             }
-            Expr::Identifier(name) => {
-                let name = fold(name);
-                let column = self.table.and_then(|table| {
-                    let position = table.column_position(&name)?;
-                    Some(table.columns[position].sql_type.uncollated())
-                });
-                Part::new(Kind::Simple, quote_ident(&name), column)
-            }
+            Expr::Identifier(name) => self.column(&fold(name)),
             Expr::Value(value) => match &value.value {
                 _ if syntax::words_of(expression).is_some() => return None,
                 Value::Number(digits, _) => match digits.parse::<i64>() {
@@ -154,27 +154,7 @@ impl Writer<'_> {
                 negated,
                 low,
                 high,
-            } => {
-                let (first, whole, second) = match negated {
-                    true => ("<", Kind::Or, ">"),
-                    false => (">=", Kind::And, "<="),
-                };
-                let within = |low: &Expr, high: &Expr| {
-                    let low = self.operator(expr, first, low)?;
-                    let high = self.operator(expr, second, high)?;
-                    Some(self.condition(whole, vec![low, high]))
-                };
-                match symmetric_bound(low) {
-                    None => within(low, high)?,
-                    Some(low) => {
-                        let turned = match whole {
-                            Kind::And => Kind::Or,
-                            _ => Kind::And,
-                        };
-                        self.condition(turned, vec![within(low, high)?, within(high, low)?])
-                    }
-                }
-            }
+            } => self.between(expr, low, high, *negated)?,
             Expr::Function(function) => self.function(function)?,
             Expr::IsDistinctFrom(left, right) => self.distinct(left, right)?,
             Expr::IsNotDistinctFrom(left, right) => {
@@ -268,6 +248,14 @@ impl Writer<'_> {
             // As it was written.
             other => Part::new(Kind::Quantified, other.to_string(), None::<SqlType>),
         })
+    }
+
+    fn column(&self, name: &str) -> Part {
+        let sql_type = self.table.and_then(|table| {
+            let position = table.column_position(name)?;
+            Some(table.columns[position].sql_type.uncollated())
+        });
+        Part::new(Kind::Simple, quote_ident(name), sql_type)
     }
 
     /// A column of that name comes first, as when the expression is analysed.

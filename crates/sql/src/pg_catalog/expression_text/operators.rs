@@ -3,7 +3,8 @@
 use super::signatures::{Signature, shared_type};
 use super::{Kind, Part, Place, Writer};
 use crate::query::binder::unnested;
-use sqlparser::ast::{BinaryOperator, Expr, UnaryOperator};
+use crate::query::predicates::symmetric_bound;
+use sqlparser::ast::{BinaryOperator, Expr, UnaryOperator, Value};
 use std::ops::ControlFlow;
 use types::SqlType;
 
@@ -25,7 +26,11 @@ impl Writer<'_> {
         operator: &str,
         right: Part,
     ) -> (Part, Part, Option<SqlType>) {
-        let signature = Signature::of_operator(left.given(), operator, right.given());
+        let signature = self.certain(Signature::of_operator(
+            left.given(),
+            operator,
+            right.given(),
+        ));
         (
             self.taken(left, signature.takes(0)),
             self.taken(right, signature.takes(1)),
@@ -52,6 +57,14 @@ impl Writer<'_> {
     }
 
     pub(super) fn unary(&self, operator: &UnaryOperator, operand: &Expr) -> Option<Part> {
+        // The sign is a part of an integer, and counts for its type.
+        if let (UnaryOperator::Minus, Expr::Value(value)) = (operator, unnested(operand))
+            && let Value::Number(digits, _) = &value.value
+            && let Ok(number) = format!("-{digits}").parse::<i64>()
+        {
+            let own = i32::try_from(number).map_or(SqlType::Int8, |_| SqlType::Int4);
+            return Some(Part::constant(&number.to_string(), &own));
+        }
         let operand = self.write(operand)?.settled();
         Some(match operator {
             UnaryOperator::Not => {
@@ -164,7 +177,7 @@ impl Writer<'_> {
             Some(SqlType::Unknown) => Some(SqlType::Unknown),
             other => other.and_then(|it| it.element_type()),
         };
-        let signature = Signature::of_operator(value.given(), operator, element);
+        let signature = self.certain(Signature::of_operator(value.given(), operator, element));
         let whole = signature.takes(1).cloned().map(SqlType::array_of);
         let array = self.taken(array, whole.as_ref()).text;
         let value = self.inside(self.taken(value, signature.takes(0)), Place::Operand);
@@ -173,6 +186,31 @@ impl Writer<'_> {
             format!("{value} {operator} {word} ({array})"),
             SqlType::Bool,
         )
+    }
+
+    pub(super) fn between(
+        &self,
+        value: &Expr,
+        low: &Expr,
+        high: &Expr,
+        negated: bool,
+    ) -> Option<Part> {
+        let (first, second, whole, turned) = match negated {
+            true => ("<", ">", Kind::Or, Kind::And),
+            false => (">=", "<=", Kind::And, Kind::Or),
+        };
+        let (value, high) = (self.write(value)?.repeatable()?, self.write(high)?);
+        let within = |low: Part, high: Part| {
+            let low = self.applied(value.clone(), first, low);
+            let high = self.applied(value.clone(), second, high);
+            self.condition(whole, vec![low, high])
+        };
+        let Some(low) = symmetric_bound(low) else {
+            return Some(within(self.write(low)?, high));
+        };
+        let (low, high) = (self.write(low)?.repeatable()?, high.repeatable()?);
+        let both = vec![within(low.clone(), high.clone()), within(high, low)];
+        Some(self.condition(turned, both))
     }
 
     /// Several items without columns make an array. The others are compared one by one.
@@ -187,6 +225,8 @@ impl Writer<'_> {
         let mut tests = Vec::new();
         if constants.len() > 1 && !value.given()?.is_array() {
             let items = self.write_all(constants)?;
+            // Items without a type in common are compared one by one.
+            items.iter().try_for_each(|it| it.given().map(drop))?;
             let element = shared_type([&value].into_iter().chain(&items))?;
             tests.push(self.quantified(
                 value.clone(),
@@ -198,7 +238,7 @@ impl Writer<'_> {
             singles = Vec::from_iter(list);
         }
         for item in self.write_all(singles)? {
-            tests.push(self.applied(value.clone(), operator, item));
+            tests.push(self.applied(value.clone().repeatable()?, operator, item));
         }
         match tests.len() {
             1 => tests.pop(),

@@ -1,10 +1,13 @@
 //! The types that operators and functions take and return, by the planner's rules. `None` wherever that is not certain.
 
 use super::Part;
+use crate::functions::extensions::AVAILABLE;
 use crate::functions::{ArgType, Registry, ReturnType, operator_function};
 use crate::query::coerce::common_type;
 use crate::query::overload::choose;
+use crate::query::type_names::kept_id;
 use types::SqlType;
+use types::packed::citext::CITEXT;
 
 #[derive(Default)]
 pub(super) struct Signature {
@@ -49,8 +52,12 @@ impl Signature {
         };
         let both = [left, right];
         let symbol = match written.strip_suffix(')').and_then(|it| it.rsplit_once('.')) {
+            // A user has made it.
+            Some((name, _)) if kept_id(name.trim_end_matches('"')).is_some() => {
+                return Signature::default();
+            }
             Some((_, symbol)) if both.iter().any(is_of_extension) => symbol,
-            Some(_) => return Signature::default(),
+            Some((_, symbol)) => return Self::of_extension(symbol, &both),
             None => written,
         };
         let are_strings = both.iter().all(SqlType::is_string);
@@ -68,12 +75,17 @@ impl Signature {
                     Some(SqlType::Text),
                 ])
             }
+            "~~" | "!~~" | "~~*" | "!~~*" | "~" | "!~" | "~*" | "!~*" if CITEXT.is(&both[0]) => {
+                test(vec![None, compared_as(&both)])
+            }
             "@>" | "<@" | "&&"
                 if both.contains(&SqlType::Unknown) && both.iter().any(is_of_extension) =>
             {
                 test(vec![compared_as(&both); 2])
             }
-            "||" if both.iter().any(|it| matches!(it, SqlType::Packed(_))) => Signature::default(),
+            "||" if both.iter().any(|it| matches!(it, SqlType::Packed(_))) => {
+                Self::of_extension(symbol, &both)
+            }
             "||" if both.iter().any(SqlType::is_string) && !both.iter().any(has_concatenation) => {
                 Signature {
                     takes: both
@@ -83,14 +95,34 @@ impl Signature {
                 }
             }
             _ => {
-                let mut found =
-                    Self::chosen(&operator_function(symbol), &both, true).unwrap_or_default();
+                let mut found = Self::chosen(&operator_function(symbol), &both, true)
+                    .unwrap_or_else(|| Self::of_extension(symbol, &both));
                 // PostgreSQL has these for each pair of integers.
                 if matches!(symbol, "+" | "-" | "*" | "/") && both.iter().all(SqlType::is_integer) {
                     found.takes.clear();
                 }
                 found
             }
+        }
+    }
+
+    /// Of an extension's operator that takes the operands as they are.
+    fn of_extension(symbol: &str, given: &[SqlType; 2]) -> Signature {
+        let name = operator_function(symbol);
+        let all = AVAILABLE
+            .iter()
+            .flat_map(|it| it.functions().overloads(&name));
+        let all = Vec::from_iter(all.cloned());
+        let Ok(Some(chosen)) = choose(&all, given, true) else {
+            return Signature::default();
+        };
+        let mut pairs = given.iter().zip(&chosen.arguments);
+        if !pairs.all(|(own, taken)| *own == SqlType::Unknown || own.same_base(taken)) {
+            return Signature::default();
+        }
+        Signature {
+            takes: Vec::from_iter(chosen.arguments.iter().map(|it| Some(it.without_typmod()))),
+            returns: Some(chosen.returns.without_typmod()),
         }
     }
 
@@ -124,8 +156,12 @@ impl Signature {
 
 /// The one type of the branches of CASE, COALESCE, ARRAY and their like.
 pub(super) fn shared_type<'a>(parts: impl IntoIterator<Item = &'a Part>) -> Option<SqlType> {
-    let given: Vec<_> = parts.into_iter().map(Part::given).collect::<Option<_>>()?;
-    given.first()?;
+    let given = Vec::from_iter(parts.into_iter().map(Part::given));
+    // A preferred type gives way to none that follows, known or not.
+    if *given.first()? == Some(SqlType::Text) {
+        return Some(SqlType::Text);
+    }
+    let given: Vec<_> = given.into_iter().collect::<Option<_>>()?;
     Some(common_type(&given, "").ok()?.without_typmod())
 }
 
