@@ -208,7 +208,9 @@ impl Table {
         let columns = self.sharding.columns();
         let primary = self.primary_key.as_ref().map(|key| &key.columns[..]);
         if !columns.is_empty() && Some(columns) != primary && !self.is_by_row() {
-            let names = columns.iter().map(|at| self.columns[*at].name.as_str());
+            let names = columns
+                .iter()
+                .map(|at| quote_ident(&self.columns[*at].name));
             show("shard_by", names.collect::<Vec<_>>().join(","));
         }
         if let Sharding::Directory { groups, .. } = &self.sharding {

@@ -4,7 +4,7 @@ use super::constraints::{self, Pending};
 use super::context::DdlContext;
 use super::drop::{drop_orphaned_foreign_keys, drop_secondary_index, drop_views_of_key};
 use super::names::ident;
-use super::{index, not_null, online, rewrite, rows, validation};
+use super::{index, not_null, online, rewrite, rows, sharding, validation};
 use crate::catalog::descriptor::*;
 use crate::catalog::store::NameKind;
 use sqlparser::ast;
@@ -102,11 +102,12 @@ pub(super) async fn drop_constraint(
         && key.name == name
     {
         changed.primary_key = None;
+        sharding::wait_for_key(d, &mut changed, table.shown_options());
         let what = format!("constraint {name} on table {}", table.name);
         drop_orphaned_foreign_keys(d, &mut changed, &what, cascade).await?;
         drop_views_of_key(d, &changed, &what, cascade).await?;
         d.free_name(NameKind::Relation, table.schema, name).await?;
-        let rekey = !rows::has_stayed_empty(d, table).await?;
+        let rekey = changed.sharding != table.sharding || !rows::has_stayed_empty(d, table).await?;
         if rekey {
             changed.data_id = d.data_id_for(&changed).await?;
             for column in &mut changed.columns {

@@ -429,7 +429,10 @@ pub(super) async fn settle(
     added: Vec<Added>,
 ) -> Result<()> {
     let rekey = added.contains(&Added::PrimaryKey);
+    let spreads = rekey && sharding::after_new_key(&mut changed)?;
     let empty = match rekey {
+        // Shards of its own need another data id.
+        true if spreads => false,
         true => rows::has_stayed_empty(d, old).await?,
         false => rows::is_empty(d, old).await?,
     };
@@ -439,6 +442,7 @@ pub(super) async fn settle(
         .filter(|_| old.deferrable_key().is_none());
     let not_null = deferrable_key.and_then(constraints::index_positions);
     if let ([one], None) = (&added[..], &not_null)
+        && !spreads
         && online::is_for_job(d, old).await?
     {
         return online::add_constraint(d, old, changed, one).await;

@@ -208,7 +208,7 @@ async fn settle_shards(
     table: &mut Table,
     parent: Option<&Table>,
 ) -> Result<()> {
-    sharding::take_options(table)?;
+    sharding::of_new_table(d, table)?;
     d.hold_database().await?;
     locality::settle(d, table, parent).await?;
     table.data_id = d.data_id_for(table).await?;

@@ -8,7 +8,11 @@
 //! | `shard_groups` | directory | JSON: `{"eu": ["de", "fr"], "us": ["us"]}` |
 //! | `split_at` | range | JSON: values of the first key column before which shards begin, `[1000, 2000]` |
 //! | `replication_factor` | | copies of each shard: 1, 3, 5 or 7; also by ALTER TABLE and ALTER DATABASE |
+//!
+//! Rows are spread by their primary key, which `pg_dump` adds after them and `--clean` drops first. So while a table has none, the
+//! first five *wait* among its other options.
 
+use super::DdlContext;
 use crate::catalog::descriptor::Table;
 use crate::catalog::sharding::{ShardGroup, Sharding};
 use serde_json::Value;
@@ -35,7 +39,50 @@ fn invalid(message: impl Into<String>) -> Error {
 }
 
 /// Moves the options about shards out of a new table's options to its fields. Its columns and keys are there.
-pub(super) fn take_options(table: &mut Table) -> Result<()> {
+pub(super) fn of_new_table(d: &mut DdlContext<'_>, table: &mut Table) -> Result<()> {
+    let given = table.options.clone();
+    take_options(table)?;
+    if table.primary_key.is_none() {
+        wait_for_key(d, table, given);
+    }
+    Ok(())
+}
+
+/// Of a table that has got a primary key. Returns whether its rows are spread in another way now.
+pub(super) fn after_new_key(table: &mut Table) -> Result<bool> {
+    if !table.options.iter().any(is_spreading) {
+        return Ok(false);
+    }
+    if table.is_by_row() {
+        return Err(super::locality::sharded_by_row());
+    }
+    take_options(table).map(|()| true)
+}
+
+/// Turns the sharding of a table without a primary key back into those of the `options` that ask for it.
+pub(super) fn wait_for_key(
+    d: &mut DdlContext<'_>,
+    table: &mut Table,
+    options: Vec<(String, String)>,
+) {
+    if table.sharding.is_default() || table.is_by_row() {
+        return;
+    }
+    let strategy = std::mem::take(&mut table.sharding).name();
+    table
+        .options
+        .extend(options.into_iter().filter(is_spreading));
+    d.notice(format!(
+        "sharding = '{strategy}' takes effect when table \"{}\" gets a primary key",
+        table.name
+    ));
+}
+
+fn is_spreading((name, _): &(String, String)) -> bool {
+    SPREADING.contains(&name.as_str())
+}
+
+fn take_options(table: &mut Table) -> Result<()> {
     for (name, value) in &table.options {
         check_option(name, value)?;
     }
@@ -191,11 +238,11 @@ fn buckets(text: Option<&str>) -> Result<u16> {
         })
 }
 
-/// The columns named, or all of the primary key.
+/// The columns named, or all of the primary key. Without one, the first stands in while the other options are checked.
 fn shard_columns(table: &Table, by: Option<&str>) -> Result<Vec<usize>> {
     let Some(by) = by else {
         let primary = table.primary_key.as_ref();
-        return Ok(primary.map(|key| key.columns.clone()).unwrap_or_default());
+        return Ok(primary.map_or_else(|| vec![0], |key| key.columns.clone()));
     };
     let mut columns = Vec::new();
     for name in by.split(',') {
