@@ -61,6 +61,7 @@ mod inheritance;
 mod inverted;
 mod kept_expression;
 mod large_objects;
+pub(crate) mod later_columns;
 mod lesser;
 mod like;
 mod locale;

@@ -12,7 +12,7 @@ use crate::catalog::descriptor::*;
 use crate::catalog::store::{self, NameKind};
 use sqlparser::ast::{
     self, Ident, ObjectName, ObjectNamePart, Query, SelectItem, SelectItemQualifiedWildcardKind,
-    TableAlias, VisitMut, VisitorMut,
+    VisitMut, VisitorMut,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -278,27 +278,7 @@ impl VisitorMut for Binder<'_, '_> {
         ControlFlow::Continue(())
     }
 
-    fn pre_visit_table_factor(&mut self, factor: &mut ast::TableFactor) -> ControlFlow<Error> {
-        // A table function is not a relation; a relation keeps the name it goes by.
-        if let ast::TableFactor::Table {
-            name, alias, args, ..
-        } = factor
-            && args.is_none()
-            && alias.is_none()
-            && let Some(ObjectNamePart::Identifier(last)) = name.0.last()
-            && name.0.len() > 1
-        {
-            *alias = Some(TableAlias {
-                explicit: true,
-                name: last.clone(),
-                columns: Vec::new(),
-                at: None,
-            });
-        }
-        ControlFlow::Continue(())
-    }
-
-    /// Relations go by their aliases here, so `schema.table.column` loses its schema. A table or sequence that a constant names gets its own.
+    /// A relation that is renamed gets an alias, so `schema.table.column` loses its schema. A table or sequence that a constant names gets its own.
     fn pre_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<Error> {
         if let ast::Expr::CompoundIdentifier(path) = expr
             && let [schema, table, _] = path.as_slice()
@@ -457,8 +437,15 @@ impl Binder<'_, '_> {
 
 /// Joins that show a column of both sides once.
 fn joins_by_name(operator: &ast::JoinOperator) -> bool {
+    !matches!(
+        constraint_of(operator),
+        Some(ast::JoinConstraint::On(_) | ast::JoinConstraint::None)
+    )
+}
+
+pub(super) fn constraint_of(operator: &ast::JoinOperator) -> Option<&ast::JoinConstraint> {
     use ast::JoinOperator as J;
-    let constraint = match operator {
+    match operator {
         J::Join(on)
         | J::Inner(on)
         | J::Left(on)
@@ -466,13 +453,9 @@ fn joins_by_name(operator: &ast::JoinOperator) -> bool {
         | J::Right(on)
         | J::RightOuter(on)
         | J::FullOuter(on)
-        | J::CrossJoin(on) => on,
-        _ => return true,
-    };
-    !matches!(
-        constraint,
-        ast::JoinConstraint::On(_) | ast::JoinConstraint::None
-    )
+        | J::CrossJoin(on) => Some(on),
+        _ => None,
+    }
 }
 
 fn expanded(item: SelectItem, sources: &[FromSource]) -> Vec<SelectItem> {

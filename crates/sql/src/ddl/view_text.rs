@@ -6,10 +6,11 @@
 
 use super::DdlContext;
 use super::names::{ident, quote_ident};
-use super::view::quoted_ident;
+use super::view::{constraint_of, quoted_ident};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::*;
-use crate::query::names::object_name;
+use crate::query::names::{function_label, object_name, output_name};
+use crate::query::type_names::mentions;
 use sqlparser::ast::{self, Expr, Ident, Query, SelectItem, SetExpr, VisitorMut};
 use std::convert::Infallible;
 use std::ops::ControlFlow;
@@ -82,7 +83,7 @@ fn value_of(item: &SelectItem) -> Option<&Expr> {
     }
 }
 
-/// Gives a relation another schema or name in all views over it. Both are `[schema, name]`.
+/// Gives a relation another schema or name in all views over it, and in the bodies that are bound as those are. Both are `[schema, name]`.
 pub(super) async fn relation_moved(
     d: &mut DdlContext<'_>,
     relation: ObjectId,
@@ -95,7 +96,62 @@ pub(super) async fn relation_moved(
         let _ = syntax::walk::visit_mut(&mut query, &mut Moved { old, new });
         put_query(d, &view, &query)?;
     }
+    super::routine::standard_body::relation_moved(d, relation, old, new).await
+}
+
+/// Before a function is renamed: what views call after it gets that name as an alias. A dump would give it the new one.
+pub(super) async fn keep_names_after(d: &mut DdlContext<'_>, function: ObjectId) -> Result<()> {
+    let calling = Vec::from_iter(
+        (d.catalog.views(d.database))
+            .filter(|it| mentions(&it.query, function))
+            .map(|it| it.oid),
+    );
+    for oid in calling {
+        let view = d.lock_view(oid).await?;
+        let mut query = syntax::query(&view.query)?;
+        let _ = syntax::walk::visit_mut(&mut query, &mut NamedAfter(function));
+        put_query(d, &view, &query)?;
+    }
     Ok(())
+}
+
+struct NamedAfter(ObjectId);
+
+impl VisitorMut for NamedAfter {
+    type Break = Infallible;
+
+    fn post_visit_select(&mut self, select: &mut ast::Select) -> ControlFlow<Infallible> {
+        for item in &mut select.projection {
+            if let SelectItem::UnnamedExpr(expr) = item
+                && mentions(&expr.to_string(), self.0)
+            {
+                *item = SelectItem::ExprWithAlias {
+                    alias: quoted_ident(&output_name(expr)),
+                    expr: expr.clone(),
+                };
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_table_factor(&mut self, factor: &mut ast::TableFactor) -> ControlFlow<Infallible> {
+        if let ast::TableFactor::Table { name, alias, .. }
+        | ast::TableFactor::Function { name, alias, .. } = factor
+            && mentions(&name.to_string(), self.0)
+        {
+            alias.get_or_insert_with(|| table_alias(&function_label(name)));
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+pub(super) fn table_alias(name: &str) -> ast::TableAlias {
+    ast::TableAlias {
+        explicit: true,
+        name: quoted_ident(name),
+        columns: Vec::new(),
+        at: None,
+    }
 }
 
 pub(super) struct Moved<'a> {
@@ -113,7 +169,7 @@ impl VisitorMut for Moved<'_> {
         ControlFlow::Continue(())
     }
 
-    /// In the action of a rule.
+    /// In the action of a rule, or in a body.
     fn pre_visit_statement(&mut self, statement: &mut ast::Statement) -> ControlFlow<Infallible> {
         if let ast::Statement::Insert(insert) = statement
             && let ast::TableObject::TableName(name) = &mut insert.table
@@ -140,12 +196,7 @@ impl VisitorMut for Moved<'_> {
             && object_name(name) == self.old
         {
             *name = syntax::relation_name(self.new.map(quoted_ident), syntax::is_only(name));
-            alias.get_or_insert_with(|| ast::TableAlias {
-                explicit: true,
-                name: quoted_ident(self.old[1]),
-                columns: Vec::new(),
-                at: None,
-            });
+            alias.get_or_insert_with(|| table_alias(self.old[1]));
         }
         ControlFlow::Continue(())
     }
@@ -240,17 +291,8 @@ impl VisitorMut for UnnamedUses {
 }
 
 fn is_natural(from: &ast::TableWithJoins) -> bool {
-    use ast::JoinOperator as J;
-    from.joins.iter().any(|join| match &join.join_operator {
-        J::Join(on)
-        | J::Inner(on)
-        | J::Left(on)
-        | J::LeftOuter(on)
-        | J::Right(on)
-        | J::RightOuter(on)
-        | J::FullOuter(on) => *on == ast::JoinConstraint::Natural,
-        _ => false,
-    })
+    let mut constraints = from.joins.iter().map(|it| constraint_of(&it.join_operator));
+    constraints.any(|it| matches!(it, Some(ast::JoinConstraint::Natural)))
 }
 
 /// Which of the references with a column's name mean that column, as their numbers in the query.

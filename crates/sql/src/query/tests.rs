@@ -65,6 +65,7 @@ impl World {
     pub fn new(tables: &[TestTable]) -> World {
         let mut catalog = Catalog::default();
         catalog.put(Descriptor::Database(Database {
+            locale: Default::default(),
             oid: DATABASE,
             name: "phantom".into(),
             owner: 10,

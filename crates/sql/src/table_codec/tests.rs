@@ -1,9 +1,10 @@
 use super::*;
-use crate::catalog::descriptor::{Column, PrimaryKey};
+use crate::catalog::descriptor::{Column, IndexKey, PrimaryKey};
 use crate::catalog::sharding::Sharding;
 
 fn table() -> Table {
     Table {
+        text_order: Default::default(),
         first_row_id: Default::default(),
         oid: 20000,
         database: 1,

@@ -11,7 +11,6 @@ use crate::dml;
 use crate::routines::PlannedCalls;
 use crate::routines::{Callee, Variables, program};
 use parking_lot::Mutex;
-use sqlparser::ast::VisitMut;
 use std::sync::Arc;
 use syntax::{CreateRoutine, RoutineOption, Statement};
 use types::routine::{Mode, RoutineKind};
@@ -94,61 +93,9 @@ pub(in crate::ddl) async fn create(
         check_body(d, &Arc::new(routine.clone()), &calls)?;
     }
     if routine.language == Language::StandardSql {
-        bind_body(d, &mut routine, calls.into_inner())?;
+        super::standard_body::bind(d, &mut routine, &calls.into_inner())?;
         d.put(Descriptor::Routine(routine))?;
     }
-    Ok(())
-}
-
-/// The names in a standard body mean what they mean now, as in a view.
-fn bind_body(d: &DdlContext<'_>, routine: &mut Routine, calls: PlannedCalls) -> Result<()> {
-    fn bound<T: VisitMut + Clone + ToString>(
-        d: &DdlContext<'_>,
-        tree: &T,
-        calls: &PlannedCalls,
-    ) -> Result<(String, Vec<u32>)> {
-        let mut tree = tree.clone();
-        calls.bind(&mut tree, &|written, planned| written == planned)?;
-        crate::ddl::definition_types::bind_expression(d, &mut tree);
-        crate::ddl::view::bound(d, &tree, true)
-            .map(|(tree, relations)| (tree.to_string(), relations))
-    }
-    calls.must_be_bound()?;
-    let mut texts = Vec::new();
-    // As one that returns a set, its last query gets no LIMIT.
-    for fragment in program(&Routine {
-        returns_set: true,
-        ..routine.clone()
-    })?
-    .fragments
-    {
-        let (text, relations) = match (
-            &fragment.statement,
-            fragment
-                .statement
-                .lone_expression()
-                .filter(|_| fragment.is_expression),
-        ) {
-            (_, Some(value)) => bound(d, value, &calls)
-                .map(|(text, relations)| (format!("RETURN {text}"), relations))?,
-            (Statement::Query(query) | Statement::ChangeWith(query), _) => bound(d, query, &calls)?,
-            (Statement::Change(change), _) => bound(d, change, &calls)?,
-            _ => {
-                return Err(Error::unsupported(
-                    "a utility statement in an unquoted SQL function body",
-                ));
-            }
-        };
-        let text = syntax::changes_in_own_words(&text);
-        if !fragment.is_expression && Statement::parse(&text).is_err() {
-            return Err(Error::unsupported(
-                "this form of a statement in an unquoted SQL function body",
-            ));
-        }
-        texts.push(text);
-        routine.depends_on.extend(relations);
-    }
-    routine.body = texts.join(";\n ") + if routine.body.ends_with(';') { ";" } else { "" };
     Ok(())
 }
 

@@ -5,6 +5,7 @@ mod call_binding;
 pub(super) mod create;
 pub(super) mod dependents;
 pub(super) mod kept_calls;
+pub(super) mod standard_body;
 
 use super::names::{ident, object_name};
 use super::{DdlContext, built_in};
@@ -75,7 +76,10 @@ async fn alter(
         .await?;
     for option in options {
         match option {
-            RoutineOption::Rename(name) => routine.name = ident(name),
+            RoutineOption::Rename(name) => {
+                super::view_text::keep_names_after(d, routine.oid).await?;
+                routine.name = ident(name);
+            }
             RoutineOption::Owner(owner) => {
                 routine.owner = super::namespace::role_of(d, &Owner::Ident(owner.clone()))?
             }

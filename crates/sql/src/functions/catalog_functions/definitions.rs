@@ -2,6 +2,7 @@
 
 use super::session::search_path;
 use super::*;
+use crate::ddl::later_columns::without_later_columns;
 use crate::dml::updatable;
 use crate::pg_catalog::extension_names::Qualifier;
 use crate::pg_catalog::{expression_text, with_types};
@@ -220,7 +221,9 @@ fn view_definition(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
     Ok(match view {
         Some(view) => {
             let qualified = Qualifier::new(ctx).and_then(|it| it.view(view));
-            let query = syntax::readable(qualified.as_ref().unwrap_or(&view.query));
+            let query = qualified.as_ref().unwrap_or(&view.query);
+            let hiding = without_later_columns(&ctx.catalog, view, query);
+            let query = syntax::readable(hiding.as_ref().unwrap_or(query));
             text(&with_types(ctx, &format!(" {query};")))
         }
         None => Datum::Null,
