@@ -159,6 +159,7 @@ const NOT_WRITTEN: &[(&str, &str)] = &[
     ("EXCLUDE (", "the same"),
     ("TYPE text COLLATE", "the collation stands as USING"),
     ("TYPE varchar(20) COLLATE", "the same"),
+    ("TYPE varchar(9) COLLATE", "the same"),
     ("SEQUENCE NAME", "stands as a comment"),
     ("CREATE UNLOGGED", "stands as another dialect's word"),
     ("DROP INDEX CONCURRENTLY", "the same"),
