@@ -109,6 +109,7 @@ struct Launcher {
 struct Entry {
     /// With the time zone.
     schedule: (String, String),
+    timing: Timing,
     next_micros: Option<i64>,
     /// The first moment that waits for a run. Later ones share that run.
     due_micros: Option<i64>,
@@ -201,27 +202,36 @@ impl Launcher {
         let time_zone = configuration.text("cron.timezone");
         let launches = configuration.flag("cron.launch_active_jobs");
         for (id, job) in active {
+            let warn = |error: &types::Error| tracing::warn!("cron job {id} will not run: {error}");
+            let entry = self.entries.entry(*id).or_default();
+            let schedule = (job.schedule.clone(), time_zone.clone());
+            let is_new = entry.schedule != schedule;
+            if is_new {
+                entry.timing = Timing::parse(&job.schedule)
+                    .inspect_err(warn)
+                    .unwrap_or_default();
+                entry.schedule = schedule;
+            }
+            let timing = &entry.timing;
             let after = |micros| {
-                let next = Timing::parse(&job.schedule).and_then(|it| it.after(micros, &time_zone));
-                next.inspect_err(|error| tracing::warn!("cron job {id} will not run: {error}"))
+                timing
+                    .after(micros, &time_zone)
+                    .inspect_err(warn)
                     .unwrap_or(None)
             };
             // An interval begins anew with each launcher, so its moments need no commit.
-            let is_interval = || matches!(Timing::parse(&job.schedule), Ok(Timing::Seconds(_)));
-            let entry = self.entries.entry(*id).or_default();
-            let schedule = (job.schedule.clone(), time_zone.clone());
-            if entry.schedule != schedule || from != self.through_micros {
-                let since = if is_interval() { now } else { from };
-                (entry.schedule, entry.next_micros) = (schedule, after(since));
+            let is_interval = matches!(timing, Timing::Seconds(_));
+            if is_new || from != self.through_micros {
+                entry.next_micros = after(if is_interval { now } else { from });
                 self.is_kept = false;
             }
-            if self.is_restarted && matches!(Timing::parse(&job.schedule), Ok(Timing::Restart)) {
+            if self.is_restarted && matches!(timing, Timing::Restart) {
                 entry.next_micros = Some(now);
             }
             if let Some(moment) = entry.next_micros.filter(|it| *it <= now) {
                 entry.due_micros.get_or_insert(moment);
                 entry.next_micros = after(now);
-                self.is_kept &= is_interval();
+                self.is_kept &= is_interval;
             }
             entry.due_micros.take_if(|_| !launches);
         }

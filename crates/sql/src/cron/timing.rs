@@ -19,12 +19,14 @@ const FIELDS: [(usize, usize, &str); 5] = [
 const LONGEST_MONTHS_DAYS: [usize; 12] = [31, 29, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
 
 /// When a cron job is due.
+#[derive(Default)]
 pub(crate) enum Timing {
     Pattern(String),
     Seconds(i64),
     /// When a launcher goes on after the loss of its node.
     Restart,
     /// As the 30th of February, which the calendar would look for in thousands of years.
+    #[default]
     Never,
 }
 

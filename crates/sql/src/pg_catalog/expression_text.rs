@@ -31,41 +31,21 @@ pub fn shown(text: &str, table: Option<&Table>) -> String {
 
 /// The same, if `pretty` with parentheses only where they are needed.
 pub fn shown_as(text: &str, table: Option<&Table>, pretty: bool) -> String {
-    written(
-        text,
-        &Writer {
-            table,
-            pretty,
-            value: None,
-            is_converted: false,
-        },
-    )
+    written(text, &Writer::over(table, pretty))
 }
 
 /// The same for a text that a catalog has shown.
 pub fn shown_again(text: &str, table: Option<&Table>, pretty: bool) -> String {
-    written(
-        text,
-        &Writer {
-            table,
-            pretty,
-            value: None,
-            is_converted: true,
-        },
-    )
+    let mut writer = Writer::over(table, pretty);
+    writer.is_converted = true;
+    written(text, &writer)
 }
 
 /// The condition of a domain over this base type.
 pub fn shown_of_domain(text: &str, base: &SqlType, pretty: bool) -> String {
-    written(
-        text,
-        &Writer {
-            table: None,
-            pretty,
-            value: Some(base),
-            is_converted: false,
-        },
-    )
+    let mut writer = Writer::over(None, pretty);
+    writer.value = Some(base);
+    written(text, &writer)
 }
 
 /// A string constant that is read as a value of this type.
@@ -236,7 +216,16 @@ struct Writer<'t> {
     is_converted: bool,
 }
 
-impl Writer<'_> {
+impl<'t> Writer<'t> {
+    fn over(table: Option<&'t Table>, pretty: bool) -> Self {
+        Writer {
+            table,
+            value: None,
+            pretty,
+            is_converted: false,
+        }
+    }
+
     /// Of the types that users made, those of the table's columns are known.
     fn type_of(&self, data_type: &DataType) -> Option<SqlType> {
         let known = self
