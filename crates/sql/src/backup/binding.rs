@@ -254,6 +254,13 @@ impl Binding {
                 for trigger in &mut table.triggers {
                     trigger.referenced_table.take_if(|it| !own.contains(&*it));
                 }
+                // The type may have other attributes by now.
+                if table.of_type.take().is_some() {
+                    self.note(format!(
+                        "Table \"{}\" is no longer a typed table.",
+                        table.name
+                    ));
+                }
                 table.foreign_keys.retain_mut(|key| {
                     let Some(name) = outside.get(&key.referenced_table) else {
                         return true;

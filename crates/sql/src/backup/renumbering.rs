@@ -32,6 +32,7 @@ const IDS: &[&str] = &[
     "left_type",
     "mapping",
     "of_table",
+    "of_type",
     "origins",
     "owned_by",
     "owned_sequence",

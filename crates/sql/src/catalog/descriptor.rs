@@ -215,6 +215,9 @@ pub struct Table {
     pub partition: Option<Partition>,
     #[serde(default, skip_serializing_if = "Inheritance::is_empty")]
     pub inheritance: Inheritance,
+    /// The composite type that decides its columns: see `ddl/typed_table.rs`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub of_type: Option<ObjectId>,
     /// Comments on constraints, on the primary key's index and on the type of its rows, by object id.
     #[serde(default)]
     pub part_comments: BTreeMap<ObjectId, String>,
@@ -391,7 +394,7 @@ pub struct IndexTuning {
     /// The index is that of an EXCLUDE constraint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exclusion: Option<super::exclusion::Exclusion>,
-    /// The index is that of a DEFERRABLE primary key: see [`Table::deferrable_key`].
+    /// The index is that of a primary key: see [`Table::searched_key`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_primary: bool,
     /// `WITH (…)`.
@@ -435,6 +438,9 @@ pub struct Check {
     /// Added NOT VALID: older rows may break it.
     #[serde(default)]
     pub not_valid: bool,
+    /// NOT ENFORCED: writers ignore it. It is then `not_valid` too, so nothing relies on it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub not_enforced: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -460,6 +466,9 @@ pub struct ForeignKey {
     /// Added NOT VALID: older rows may break it.
     #[serde(default)]
     pub not_valid: bool,
+    /// NOT ENFORCED: writers ignore it. It is then `not_valid` too, so nothing relies on it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub not_enforced: bool,
 }
 
 impl ForeignKey {
@@ -522,6 +531,9 @@ pub struct View {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rules: Vec<Rule>,
     pub comment: Option<String>,
+    /// On its rule `_RETURN`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rule_comment: Option<String>,
     /// By position.
     #[serde(default)]
     pub column_comments: BTreeMap<usize, String>,

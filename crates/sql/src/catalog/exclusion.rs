@@ -13,6 +13,9 @@ pub struct Exclusion {
     pub written: Vec<usize>,
     /// Of a DEFERRABLE one: whether it is INITIALLY DEFERRED.
     pub deferred: Option<bool>,
+    /// It was written as a key WITHOUT OVERLAPS: `&&` is of the last column, which takes no empty value.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_key: bool,
 }
 
 impl Exclusion {
@@ -28,9 +31,9 @@ impl Exclusion {
 }
 
 impl Table {
-    /// The index of a primary key that is DEFERRABLE. Two rows may have one value of it for a while, so it cannot be the key of the
-    /// rows: they are kept as in a table without a primary key, under a deferrable unique constraint and NOT NULL.
-    pub fn deferrable_key(&self) -> Option<&Index> {
+    /// The index of a primary key that is DEFERRABLE or WITHOUT OVERLAPS. The lock of one key does not keep such a constraint, so it
+    /// is not the key of the rows: they are kept as in a table without a primary key, under this index and NOT NULL.
+    pub fn searched_key(&self) -> Option<&Index> {
         self.indexes.iter().find(|it| it.tuning.is_primary)
     }
 }
@@ -39,10 +42,20 @@ impl Index {
     /// What kind of constraint it serves, if it serves one.
     pub fn constraint_kind(&self) -> &'static str {
         match self.exclusion() {
-            Some(_) => "EXCLUDE",
-            None if self.tuning.is_primary => "PRIMARY KEY",
-            None => "UNIQUE",
+            _ if self.tuning.is_primary => "PRIMARY KEY",
+            Some(exclusion) if !exclusion.is_key => "EXCLUDE",
+            _ => "UNIQUE",
         }
+    }
+
+    /// It serves a key WITHOUT OVERLAPS.
+    pub fn is_temporal_key(&self) -> bool {
+        self.exclusion().is_some_and(|it| it.is_key)
+    }
+
+    /// Catalogs call it unique, however that is kept.
+    pub fn is_shown_unique(&self) -> bool {
+        self.unique || self.deferred_unique.is_some() || self.is_temporal_key()
     }
 
     pub fn exclusion(&self) -> Option<&Exclusion> {

@@ -1,6 +1,6 @@
 //! Definitions that the previous release would not understand, and that therefore wait for the cluster version.
 
-use super::descriptor::{Descriptor, IndexKind};
+use super::descriptor::{Descriptor, Index, IndexKind};
 use super::polymorphic::{Shape, shape_of};
 use super::publications::Member;
 use super::routines::pseudo;
@@ -26,7 +26,18 @@ impl Descriptor {
             {
                 Some("ON DELETE SET with a list of columns")
             }
-            Descriptor::Table(table) if table.deferrable_key().is_some() => {
+            Descriptor::Table(table) if table.of_type.is_some() => Some("a typed table"),
+            Descriptor::Table(table)
+                if table.checks.iter().any(|it| it.not_enforced)
+                    || table.foreign_keys.iter().any(|it| it.not_enforced) =>
+            {
+                Some("a constraint that is NOT ENFORCED")
+            }
+            Descriptor::Table(table) if table.indexes.iter().any(Index::is_temporal_key) => {
+                Some("a key WITHOUT OVERLAPS")
+            }
+            Descriptor::View(view) if view.rule_comment.is_some() => Some("a comment on a rule"),
+            Descriptor::Table(table) if table.searched_key().is_some() => {
                 Some("a DEFERRABLE primary key")
             }
             Descriptor::Table(table)

@@ -194,20 +194,25 @@ impl Publication {
 impl Table {
     /// The index of its replica identity, and the positions of its columns.
     pub fn identity_index(&self) -> Option<(ObjectId, Vec<usize>)> {
-        let primary = self.primary_key.as_ref();
-        let primary = primary.map(|key| (key.oid, key.columns.clone()));
-        match self.streamed.identity {
-            ReplicaIdentity::Default => primary,
-            ReplicaIdentity::Nothing | ReplicaIdentity::Full => None,
-            ReplicaIdentity::Index(oid) => primary.filter(|(own, _)| *own == oid).or_else(|| {
-                let index = self.indexes.iter().find(|index| index.oid == oid)?;
-                let positions = index.columns.iter().map(|column| match column.key {
-                    IndexKey::Column(position) => Some(position),
-                    IndexKey::Expression(..) => None,
-                });
-                Some((oid, positions.collect::<Option<_>>()?))
-            }),
+        let oid = match (&self.streamed.identity, &self.primary_key) {
+            (ReplicaIdentity::Nothing | ReplicaIdentity::Full, _) => return None,
+            (ReplicaIdentity::Index(oid), _) => *oid,
+            (ReplicaIdentity::Default, Some(key)) => key.oid,
+            (ReplicaIdentity::Default, None) => {
+                self.searched_key()
+                    .filter(|it| it.deferral().is_none())?
+                    .oid
+            }
+        };
+        if let Some(key) = self.primary_key.as_ref().filter(|key| key.oid == oid) {
+            return Some((oid, key.columns.clone()));
         }
+        let index = self.indexes.iter().find(|index| index.oid == oid)?;
+        let positions = index.columns.iter().map(|column| match column.key {
+            IndexKey::Column(position) => Some(position),
+            IndexKey::Expression(..) => None,
+        });
+        Some((oid, positions.collect::<Option<_>>()?))
     }
 }
 

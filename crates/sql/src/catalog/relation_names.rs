@@ -85,6 +85,7 @@ mod tests {
             used_columns: Vec::new(),
             known_columns: Vec::new(),
             comment: None,
+            rule_comment: None,
             column_comments: BTreeMap::new(),
         })
     }

@@ -42,6 +42,9 @@ pub struct Routine {
     pub body: String,
     /// The tables and views that a standard body names.
     pub depends_on: Vec<ObjectId>,
+    /// Those of them whose primary key a GROUP BY relies on. Only dumps need them: an earlier release leaves them out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub grouped_by_keys: Vec<ObjectId>,
     pub aggregate: Option<Aggregate>,
     pub volatility: Volatility,
     pub strict: bool,

@@ -33,12 +33,12 @@ pub(super) async fn alter_column(
             }
         }
         AlterColumnOperation::DropNotNull => {
-            let deferrable = table
-                .deferrable_key()
+            let searched = table
+                .searched_key()
                 .and_then(super::constraints::index_positions);
             let key = table.primary_key.as_ref().map(|key| &key.columns);
             if key
-                .or(deferrable.as_ref())
+                .or(searched.as_ref())
                 .is_some_and(|key| key.contains(&position))
             {
                 return Err(Error::new(

@@ -1,4 +1,4 @@
-//! `ALTER TABLE … RENAME | VALIDATE | DROP CONSTRAINT`.
+//! `ALTER TABLE … ALTER | RENAME | VALIDATE | DROP CONSTRAINT`.
 
 use super::constraints::{self, Pending};
 use super::context::DdlContext;
@@ -62,13 +62,14 @@ pub(super) async fn validate_constraint(
     name: &str,
 ) -> Result<()> {
     let mut changed = (**table).clone();
-    let constraint = if let Some(check) = changed.checks.iter_mut().find(|check| check.name == name)
+    let (constraint, not_enforced) = if let Some(check) =
+        changed.checks.iter_mut().find(|check| check.name == name)
     {
         check.not_valid = false;
-        check.oid
+        (check.oid, check.not_enforced)
     } else if let Some(key) = changed.foreign_keys.iter_mut().find(|key| key.name == name) {
         key.not_valid = false;
-        key.oid
+        (key.oid, key.not_enforced)
     } else if not_null::named(table, name).is_some() {
         return Ok(());
     } else if table.has_constraint(name) {
@@ -82,6 +83,13 @@ pub(super) async fn validate_constraint(
     } else {
         return Err(no_constraint(table, name, "relation"));
     };
+    if not_enforced {
+        let message = "cannot validate NOT ENFORCED constraint";
+        return Err(Error::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            message,
+        ));
+    }
     if online::is_for_job(d, table).await? {
         return online::check_constraint(d, table, constraint, false).await;
     }
@@ -150,7 +158,7 @@ pub(super) fn no_constraint(table: &Table, name: &str, what: &str) -> Error {
     }
     if (table.triggers.iter()).any(|it| it.is_constraint && it.name == name) {
         return Error::unsupported("naming a constraint trigger as a constraint")
-            .hint("Use ALTER TRIGGER, DROP TRIGGER or COMMENT ON TRIGGER.");
+            .hint("Use ALTER TRIGGER or DROP TRIGGER.");
     }
     let message = match what {
         "table" => format!(
@@ -261,27 +269,42 @@ fn key_of_index(index: &Index) -> Result<Vec<usize>> {
         .detail("Cannot create a primary key or unique constraint using such an index."))
 }
 
-/// `ALTER CONSTRAINT name DEFERRABLE …`.
-pub(super) fn set_deferral(
-    table: &mut Table,
+/// `ALTER CONSTRAINT name DEFERRABLE … ENFORCED`. A foreign key that comes to be enforced is validated.
+pub(super) async fn alter_foreign_key(
+    d: &mut DdlContext<'_>,
+    table: &Table,
     name: &str,
-    given: Option<&ast::ConstraintCharacteristics>,
+    given: ast::ConstraintCharacteristics,
 ) -> Result<()> {
-    if given.is_some_and(|given| given.enforced.is_some()) {
-        return Err(Error::unsupported("ALTER CONSTRAINT … ENFORCED"));
-    }
     if !table.has_constraint(name) {
         return Err(no_constraint(table, name, "relation"));
     }
-    let Some(key) = table.foreign_keys.iter_mut().find(|key| key.name == name) else {
-        return Err(Error::new(
-            SqlState::WRONG_OBJECT_TYPE,
-            format!(
-                "constraint \"{name}\" of relation \"{}\" is not a foreign key constraint",
-                table.name
-            ),
-        ));
+    let (mut changed, relation) = (table.clone(), &table.name);
+    let Some(key) = changed.foreign_keys.iter_mut().find(|key| key.name == name) else {
+        let what = format!("constraint \"{name}\" of relation \"{relation}\"");
+        let message = match given.enforced {
+            Some(_) => format!("cannot alter enforceability of {what}"),
+            None => format!("{what} is not a foreign key constraint"),
+        };
+        return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message));
     };
-    (key.deferrable, key.initially_deferred) = constraints::deferral(given);
-    Ok(())
+    if table.original_of(key.oid).is_some() {
+        let message = format!("cannot alter constraint \"{name}\" on relation \"{relation}\"");
+        let error = Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
+        return Err(error.hint("You may alter the constraint it derives from instead."));
+    }
+    if given.deferrable.is_some() || given.initially.is_some() {
+        (key.deferrable, key.initially_deferred) = constraints::deferral(Some(&given));
+    }
+    let (oid, switched) = (key.oid, given.enforced.filter(|it| *it == key.not_enforced));
+    if let Some(enforced) = switched {
+        // Whoever deletes from that table next must know of the change.
+        super::partition::lock_tree(d, key.referenced_table).await?;
+        (key.not_enforced, key.not_valid) = (!enforced, !enforced);
+    }
+    let changed = d.put_table(changed)?;
+    match switched {
+        Some(true) => validation::check_rows(d, &changed, oid).await,
+        _ => Ok(()),
+    }
 }

@@ -73,7 +73,7 @@ pub(super) async fn alter_relation(
     }
 }
 
-async fn apply_all(
+pub(super) async fn apply_all(
     d: &mut DdlContext<'_>,
     oid: ObjectId,
     changes: &[TableChange],
@@ -86,12 +86,24 @@ async fn apply_all(
     };
     let mut passes: BTreeMap<Pass, Vec<&TableChange>> = BTreeMap::new();
     for change in changes {
+        if let TableChange::Known(AlterTableOperation::AlterColumn {
+            column_name,
+            op: ast::AlterColumnOperation::SetDataType { .. },
+        }) = change
+        {
+            super::routine::body_columns::refuse_new_type(
+                d,
+                &current(d, oid)?,
+                &ident(column_name),
+            )?;
+        }
         passes.entry(Pass::of(change)).or_default().push(change);
     }
     for (pass, changes) in passes {
         for change in changes {
             let table = d.lock_for(oid, std::slice::from_ref(change)).await?;
             super::materialized::check_change(&table, change)?;
+            super::typed_table::check_change(&table, change)?;
             let meant = super::not_null::dropped_by(&table, change);
             let change = meant.as_ref().unwrap_or(change);
             super::partition::alter(d, &table, change, only).await?;
@@ -437,10 +449,10 @@ pub(super) async fn settle(
         false => rows::is_empty(d, old).await?,
     };
     // A job that failed would leave its columns NOT NULL.
-    let deferrable_key = changed
-        .deferrable_key()
-        .filter(|_| old.deferrable_key().is_none());
-    let not_null = deferrable_key.and_then(constraints::index_positions);
+    let searched_key = changed
+        .searched_key()
+        .filter(|_| old.searched_key().is_none());
+    let not_null = searched_key.and_then(constraints::index_positions);
     if let ([one], None) = (&added[..], &not_null)
         && !spreads
         && online::is_for_job(d, old).await?

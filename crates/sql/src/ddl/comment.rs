@@ -151,6 +151,10 @@ pub(super) async fn comment_on_constraint(
     };
     let locked = d.lock_beside_writers(d.owned(table.oid)?).await;
     let mut changed = (*still_named(&table, locked)?).clone();
+    if super::not_null::named(&changed, constraint).is_some() {
+        d.notice(super::not_null::UNKEPT_COMMENT);
+        return Ok(());
+    }
     let found = constraint_oid(&changed, constraint);
     let oid = found.ok_or_else(|| no_constraint(&changed, constraint, "table"))?;
     let comment = comment.filter(|text| !text.is_empty());
@@ -159,7 +163,7 @@ pub(super) async fn comment_on_constraint(
     Ok(())
 }
 
-fn constraint_oid(table: &Table, name: &str) -> Option<ObjectId> {
+pub(super) fn constraint_oid(table: &Table, name: &str) -> Option<ObjectId> {
     let key = table.primary_key.iter();
     let keys = key.map(|key| (key.name.as_str(), Some(key.constraint_oid)));
     let unique = table.indexes.iter();
@@ -168,7 +172,13 @@ fn constraint_oid(table: &Table, name: &str) -> Option<ObjectId> {
     let checks = checks.map(|check| (check.name.as_str(), Some(check.oid)));
     let foreign = table.foreign_keys.iter();
     let foreign = foreign.map(|key| (key.name.as_str(), Some(key.oid)));
-    let mut all = keys.chain(unique).chain(checks).chain(foreign);
+    let triggers = table.triggers.iter().filter(|it| it.is_constraint);
+    let triggers = triggers.map(|it| (it.name.as_str(), Some(it.oid)));
+    let mut all = keys
+        .chain(unique)
+        .chain(checks)
+        .chain(foreign)
+        .chain(triggers);
     all.find_map(|(own, oid)| oid.filter(|_| own == name))
 }
 

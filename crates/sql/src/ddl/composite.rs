@@ -132,13 +132,13 @@ pub(super) async fn lock_columns_of(
 pub(super) async fn alter(
     d: &mut DdlContext<'_>,
     mut named: NamedType,
-    changes: &[AttributeChange],
+    changes: &[(AttributeChange, bool)],
 ) -> Result<&'static str> {
     if named.class_oid().is_none() {
         return Err(wrong_kind(&named.name, "a composite type"));
     }
     let columns = lock_columns_of(d, named.oid).await?;
-    for change in changes {
+    for (change, cascade) in changes {
         if !matches!(change, AttributeChange::Rename { .. }) {
             super::replicated::refuse_other_texts(d, named.oid, "a change of the attributes")?;
         }
@@ -154,6 +154,7 @@ pub(super) async fn alter(
             ));
         }
         apply(d, &mut named, change).await?;
+        Box::pin(super::typed_table::follow(d, &named, change, *cascade)).await?;
     }
     named.sql_type = type_of(&named, named.sql_type.array_oid());
     let (before, name) = (Arc::clone(d.catalog), named.name.clone());

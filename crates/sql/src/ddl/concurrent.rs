@@ -253,6 +253,7 @@ fn parts(mut descriptor: Descriptor) -> BTreeSet<Part> {
             let referenced = table.foreign_keys.iter().map(|it| it.referenced_table);
             found.0.extend(referenced.map(Part::Referenced));
             found.refer(table.partition.as_ref().map(|it| it.parent));
+            found.refer(table.of_type);
             found.refer(table.inheritance.parents.iter().copied());
             found.reactions(&table.triggers, &table.rules);
             for policy in &table.row_security.policies {

@@ -90,7 +90,7 @@ pub(super) async fn add(
             add_unique(d, table, key.name.as_ref(), &columns, added, pending).await
         }
         TableConstraint::Check(check) => {
-            add_check(d, table, check.name.as_ref(), &check.expr, not_valid).await
+            add_check(d, table, check.name.as_ref(), check, not_valid).await
         }
         TableConstraint::ForeignKey(key) => {
             let columns: Vec<String> = key.columns.iter().map(ident).collect();
@@ -138,7 +138,7 @@ pub(super) async fn add_at_column(
         }
         ColumnOption::Check(check) => {
             let name = name.or(check.name.as_ref());
-            add_check(d, table, name, &check.expr, false).await
+            add_check(d, table, name, check, false).await
         }
         ColumnOption::ForeignKey(key) => {
             let mut key = key.clone();
@@ -152,7 +152,7 @@ pub(super) async fn add_at_column(
 }
 
 /// The plain column names of a key, and those of its INCLUDE.
-fn key_columns(columns: &[ast::IndexColumn]) -> Result<(Vec<String>, Vec<String>)> {
+pub(super) fn key_columns(columns: &[ast::IndexColumn]) -> Result<(Vec<String>, Vec<String>)> {
     let names = columns.iter().map(|column| match &column.column.expr {
         Expr::Identifier(name) => Ok(name.clone()),
         other => Err(Error::syntax(format!(
@@ -173,7 +173,7 @@ fn key_position(table: &Table, name: &str) -> Result<usize> {
     })
 }
 
-fn positions(table: &Table, columns: &[String], what: &str) -> Result<Vec<usize>> {
+pub(super) fn positions(table: &Table, columns: &[String], what: &str) -> Result<Vec<usize>> {
     if columns.len() > MAX_KEY_COLUMNS {
         return Err(Error::new(
             SqlState::TOO_MANY_COLUMNS,
@@ -246,13 +246,14 @@ async fn add_check(
     d: &mut DdlContext<'_>,
     table: &mut Table,
     name: Option<&Ident>,
-    expr: &Expr,
+    given: &ast::CheckConstraint,
     not_valid: bool,
 ) -> Result<Added> {
+    let not_enforced = given.enforced == Some(false);
     let syntax::CheckClause::Check {
         condition: expr,
         no_inherit,
-    } = syntax::CheckClause::of(expr)
+    } = syntax::CheckClause::of(&given.expr)
     else {
         return Err(Error::internal("NOT NULL was taken for a check"));
     };
@@ -290,7 +291,8 @@ async fn add_check(
         oid: d.object_id_in(table.schema).await?,
         name,
         expression: super::kept_expression::kept_text(d, Some(&shared), expr, None),
-        not_valid,
+        not_valid: not_valid || not_enforced,
+        not_enforced,
     };
     if let Some(at) = super::inheritance::redefine_check(d, table, &check, no_inherit)? {
         return Ok(Added::Check(at));
@@ -382,6 +384,7 @@ async fn add_foreign_key(
         refuse_actions_that_set(on_delete, on_update)?;
     }
     let (deferrable, initially_deferred) = deferral(key.characteristics.as_ref());
+    let not_enforced = key.characteristics.and_then(|it| it.enforced) == Some(false);
     table.foreign_keys.push(ForeignKey {
         oid: d.object_id_in(table.schema).await?,
         name,
@@ -394,7 +397,8 @@ async fn add_foreign_key(
         deferrable,
         initially_deferred,
         match_full: key.match_kind == Some(ConstraintReferenceMatchKind::Full),
-        not_valid,
+        not_valid: not_valid || not_enforced,
+        not_enforced,
     });
     Ok(Added::ForeignKey(table.foreign_keys.len() - 1))
 }
@@ -434,7 +438,16 @@ fn referenced_columns(referenced: &Table, named: &[Ident]) -> Result<Vec<usize>>
     if named.is_empty() {
         return match &referenced.primary_key {
             Some(key) => Ok(key.columns.clone()),
-            None if referenced.deferrable_key().is_some() => Err(Error::new(
+            None if referenced
+                .searched_key()
+                .is_some_and(Index::is_temporal_key) =>
+            {
+                Err(Error::new(
+                    SqlState::INVALID_FOREIGN_KEY,
+                    "foreign key uses PERIOD on the referenced table but not the referencing table",
+                ))
+            }
+            None if referenced.searched_key().is_some() => Err(Error::new(
                 SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
                 format!(
                     "cannot use a deferrable primary key for referenced table \"{}\"",

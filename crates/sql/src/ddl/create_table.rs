@@ -46,6 +46,11 @@ pub(super) async fn create_table(
     table
         .columns
         .extend(columns.map(|(_, it)| super::partition::inherited_column(it)));
+    // The tree has the type of OF in this place.
+    if let Some(name) = &create.clone {
+        super::typed_table::begin(d, &mut table, name)?;
+    }
+    let has_columns = parent.is_some() || table.of_type.is_some();
     let parents = Box::pin(inheritance::begin(d, &mut table, create)).await?;
     let oid = table.oid;
     let mut pending = Pending::default();
@@ -53,13 +58,13 @@ pub(super) async fn create_table(
     let mut amended = std::collections::BTreeSet::new();
     for definition in &create.columns {
         let name = ident(&definition.name);
-        if parent.is_some() && !amended.insert(name.clone()) {
+        if has_columns && !amended.insert(name.clone()) {
             let message = format!("column \"{name}\" specified more than once");
             return Err(Error::new(SqlState::DUPLICATE_COLUMN, message));
         }
-        let mut column = match parent {
-            Some(_) => amend_column(&mut table, definition, &mut pending)?,
-            None => add_column(d, &mut table, definition, &mut pending).await?,
+        let mut column = match has_columns {
+            true => amend_column(&mut table, definition, &mut pending)?,
+            false => add_column(d, &mut table, definition, &mut pending).await?,
         };
         todo.append(&mut column);
     }
@@ -145,7 +150,6 @@ fn refuse_unsupported(create: &ast::CreateTable) -> Result<()> {
     let refused = [
         (create.external, "CREATE EXTERNAL TABLE"),
         (create.or_replace, "CREATE OR REPLACE TABLE"),
-        (create.clone.is_some(), "CREATE TABLE … CLONE"),
         (create.global == Some(true), "CREATE GLOBAL TABLE"),
         (
             create.cluster_by.is_some() || create.clustered_by.is_some(),
@@ -381,7 +385,7 @@ async fn add_column(
         .collect())
 }
 
-/// What PARTITION OF says about a column that the parent has.
+/// What PARTITION OF or OF says about a column that the parent or the type has.
 fn amend_column(
     table: &mut Table,
     definition: &ast::ColumnDef,
@@ -397,7 +401,8 @@ fn amend_column(
     let (column, mut constraints) = (&mut table.columns[position], Vec::new());
     for ast::ColumnOptionDef { name, option } in &definition.options {
         match option {
-            ColumnOption::Null => {}
+            // Dumps repeat the collation that it has. PostgreSQL ignores any.
+            ColumnOption::Null | ColumnOption::Collation(_) => {}
             ColumnOption::NotNull => not_null::set(column, name.as_ref()),
             ColumnOption::Default(value) if column.generated.is_none() => {
                 pending.defaults.push((position, value.clone()))
@@ -410,7 +415,7 @@ fn amend_column(
             }
             other => {
                 return Err(Error::unsupported(format!(
-                    "{other} for a column of a partition"
+                    "{other} for a column of a partition or typed table"
                 )));
             }
         }

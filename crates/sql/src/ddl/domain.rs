@@ -45,6 +45,10 @@ pub(super) async fn create(
             ColumnOption::NotNull => draft.domain.not_null = true,
             ColumnOption::Null => null = true,
             ColumnOption::Default(value) => draft.set_default(d, value)?,
+            ColumnOption::Check(check) if check.enforced.is_some() => {
+                let message = "specifying constraint enforceability not supported for domains";
+                return Err(Error::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+            }
             ColumnOption::Check(check) => {
                 let check = draft
                     .new_check(d, option.name.as_ref(), &check.expr)
@@ -79,6 +83,18 @@ pub(super) async fn alter(
         DomainChange::Type(change) => {
             named_type::alter_type(d, name, change).await?;
             return Ok("ALTER DOMAIN");
+        }
+        // Its NOT NULL may have had any name.
+        DomainChange::Comment { constraint, .. }
+            if draft.domain.not_null
+                && draft
+                    .domain
+                    .checks
+                    .iter()
+                    .all(|it| it.name != ident(constraint)) =>
+        {
+            d.notice(super::not_null::UNKEPT_COMMENT);
+            return Ok("COMMENT");
         }
         DomainChange::Comment {
             constraint,
@@ -249,6 +265,7 @@ fn analyse_check(d: &DdlContext<'_>, named: &NamedType, condition: &Expr) -> Res
         name: String::new(),
         expression: condition.to_string(),
         not_valid: false,
+        not_enforced: false,
     };
     let domain = Domain {
         checks: vec![check],
@@ -334,6 +351,7 @@ impl Draft {
             name,
             expression,
             not_valid: false,
+            not_enforced: false,
         })
     }
 

@@ -194,6 +194,12 @@ impl OfTypes {
                 self.domain_checks.push((other.oid, check.oid));
             }
         }
+        for table in d.catalog.tables(d.database) {
+            if table.of_type == Some(oid) && plan.tables.insert(table.oid) {
+                found(plan, format!("table {}", table.name));
+                plan.depend_on_table(d, table)?;
+            }
+        }
         let (tables, database) = (plan.tables.clone(), d.database);
         let mut views: BTreeSet<ObjectId> = BTreeSet::new();
         for table in d.catalog.tables(database) {
@@ -304,6 +310,10 @@ impl OfTypes {
             }
         }
         for (table, oid) in self.checks {
+            // It may have gone with its type.
+            if d.catalog.table(table).is_none() {
+                continue;
+            }
             let mut changed = (*d.lock_table(table).await?).clone();
             changed.checks.retain(|check| check.oid != oid);
             d.put_table(changed)?;
@@ -329,7 +339,7 @@ impl OfTypes {
                     name: sqlparser::ast::Ident::with_quote('"', name),
                     if_exists: true,
                 };
-                super::composite::alter(d, named, &[change]).await?;
+                super::composite::alter(d, named, &[(change, true)]).await?;
             }
         }
         for (oid, check) in self.domain_checks {

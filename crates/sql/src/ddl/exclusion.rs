@@ -1,7 +1,9 @@
-//! EXCLUDE constraints: their definition, and the look at the rows that are there.
+//! EXCLUDE constraints and keys WITHOUT OVERLAPS: their definition, and the look at the rows that are there.
 
 use super::DdlContext;
-use super::constraints::{Added, Pending, deferral, name_index, take_index_id};
+use super::constraints::{
+    Added, Pending, deferral, key_columns, name_index, positions, primary_columns, take_index_id,
+};
 use super::index::{index_columns, key_names, missing_column, predicate};
 use super::index_method::Method;
 use super::names::ident;
@@ -25,6 +27,9 @@ pub(super) async fn add(
     mut clause: ExclusionClause,
     pending: &mut Pending,
 ) -> Result<Added> {
+    if clause.is_key {
+        begin_key(table, &clause)?;
+    }
     super::definition_types::bind_expression(d, &mut clause.index);
     let (create, shared) = (&clause.index, Arc::new(table.clone()));
     let method = Method::of(d, create)?;
@@ -59,7 +64,12 @@ pub(super) async fn add(
         .collect::<Result<_>>()?;
     let keys = key_names(table, &columns, &include);
     let given = clause.name.as_ref();
-    let (name, oid) = name_index(d, table, given, Some(&keys), "excl", pending).await?;
+    let (keys, label) = match (clause.is_primary, clause.is_key) {
+        (true, _) => (None, "pkey"),
+        (_, true) => (Some(&*keys), "key"),
+        _ => (Some(&*keys), "excl"),
+    };
+    let (name, oid) = name_index(d, table, given, keys, label, pending).await?;
 
     // For each column of the index, where it was written.
     let mut order: Vec<usize> = (0..columns.len()).collect();
@@ -76,7 +86,9 @@ pub(super) async fn add(
             .collect(),
         written,
         deferred: deferrable.then_some(deferred),
+        is_key: clause.is_key,
     });
+    tuning.is_primary = clause.is_primary;
     let id = take_index_id(table)?;
     table.indexes.push(Index {
         oid,
@@ -98,6 +110,31 @@ pub(super) async fn add(
         comment: None,
     });
     Ok(Added::Index(table.indexes.len() - 1))
+}
+
+/// Checks the columns of a key WITHOUT OVERLAPS. Those of a primary key become NOT NULL.
+fn begin_key(table: &mut Table, clause: &ExclusionClause) -> Result<()> {
+    let (names, _) = key_columns(&clause.index.columns)?;
+    let columns = match clause.is_primary {
+        true => primary_columns(table, &names)?,
+        false => positions(table, &names, "unique")?,
+    };
+    match columns[..] {
+        [_, .., last] => must_be_period(&table.columns[last]),
+        _ => Err(Error::syntax(
+            "constraint using WITHOUT OVERLAPS needs at least two columns",
+        )),
+    }
+}
+
+fn must_be_period(column: &Column) -> Result<()> {
+    if column.sql_type.category() == 'R' {
+        return Ok(());
+    }
+    let name = &column.name;
+    let message =
+        format!("column \"{name}\" in WITHOUT OVERLAPS is not a range or multirange type");
+    Err(Error::new(SqlState::DATATYPE_MISMATCH, message))
 }
 
 /// Any commutative operator would do here. Those are taken that PostgreSQL takes, so that a dump can be restored there.
@@ -173,8 +210,14 @@ pub(super) fn excluder(
     table: &Arc<Table>,
     at: usize,
 ) -> Result<Option<Excluder>> {
-    if table.indexes[at].exclusion().is_none() {
+    let index = &table.indexes[at];
+    if index.exclusion().is_none() {
         return Ok(None);
+    }
+    if index.is_temporal_key()
+        && let Some(IndexKey::Column(last)) = index.columns.last().map(|it| &it.key)
+    {
+        must_be_period(&table.columns[*last])?;
     }
     let codec = Arc::new(TableCodec::new(Arc::clone(table))?);
     Excluder::of(&d.analyser.planner_for(d.catalog)?, &codec, at)

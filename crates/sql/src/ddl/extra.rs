@@ -23,6 +23,7 @@ pub async fn execute(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Resu
     Box::pin(super::trigger::follow(d)).await?;
     Box::pin(super::partition::follow(d, &before, only)).await?;
     Box::pin(super::rule::follow(d, &before)).await?;
+    Box::pin(super::routine::body_columns::follow(d, &before)).await?;
     Ok(tag)
 }
 

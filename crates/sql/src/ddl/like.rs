@@ -106,7 +106,7 @@ pub(super) fn expand(
     Ok(Some((whole, after)))
 }
 
-fn parsed(text: &str) -> Result<ast::Statement> {
+pub(super) fn parsed(text: &str) -> Result<ast::Statement> {
     let broken = |error: &str| Error::internal(format!("{text}: {error}"));
     match Statement::parse(text) {
         Ok(Statement::Define(definition)) => Ok(*definition),
@@ -219,8 +219,13 @@ fn constraint_texts(
             let name = quote_ident(&check.name);
             let is_withheld = table.inheritance.withheld.contains(&check.oid);
             let end = if is_withheld { " NO INHERIT" } else { "" };
+            let enforcement = if check.not_enforced {
+                " NOT ENFORCED"
+            } else {
+                ""
+            };
             texts.push(format!(
-                "CONSTRAINT {name} CHECK ({}){end}",
+                "CONSTRAINT {name} CHECK ({}){end}{enforcement}",
                 check.expression
             ));
         }

@@ -101,6 +101,7 @@ mod tests;
 mod time_literals;
 mod trigger;
 mod truncate;
+mod typed_table;
 mod validation;
 mod vector_index;
 mod view;
@@ -114,6 +115,7 @@ pub(crate) use index::columns_needed;
 pub use index::{complete_indexes, rebuilt_as};
 pub use lock_order::LockOrder;
 pub use names::quote_ident;
+pub(crate) use routine::standard_body::constraints_of_body;
 pub(crate) use rows::{IndexExpressions, is_empty_in};
 pub(crate) use sequence::regclass_constant;
 pub use truncate::truncated_tables;
@@ -136,6 +138,7 @@ pub async fn execute(statement: &Statement, d: &mut DdlContext<'_>) -> Result<St
     Box::pin(trigger::follow(d)).await?;
     Box::pin(partition::follow(d, &before, only)).await?;
     Box::pin(rule::follow(d, &before)).await?;
+    Box::pin(routine::body_columns::follow(d, &before)).await?;
     Ok(tag)
 }
 

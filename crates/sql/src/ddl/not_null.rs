@@ -15,6 +15,9 @@ use std::collections::BTreeSet;
 use syntax::TableChange;
 use types::Result;
 
+/// Dumps of PostgreSQL 18 have such comments, and no catalog here could show them.
+pub(super) const UNKEPT_COMMENT: &str = "the comment on a NOT NULL constraint is not kept";
+
 const LABEL: &str = "not_null";
 
 /// Makes a column NOT NULL, under a name if one is given.

@@ -155,7 +155,7 @@ fn identity_index(table: &Table, name: &str) -> Result<ObjectId> {
         Err(Error::new(state, message))
     };
     match found.index {
-        Some(index) if index.deferred_unique.is_some() => {
+        Some(index) if found.unique && index.deferral().is_some() => {
             return refuse(SqlState::FEATURE_NOT_SUPPORTED, "non-immediate");
         }
         _ if !found.unique => return refuse(SqlState::WRONG_OBJECT_TYPE, "non-unique"),

@@ -49,9 +49,11 @@ pub(super) async fn apply(
         TableChange::AttachIndex(_) => {
             return Err(super::context::wrong_kind(&table.name, "an index"));
         }
-        TableChange::Deferral(name, given) => {
-            alter_constraint::set_deferral(&mut changed, &ident(name), given.as_ref())?
+        TableChange::AlterConstraint(name, given) => {
+            let (name, given) = (ident(name), given.unwrap_or_default());
+            return Box::pin(alter_constraint::alter_foreign_key(d, table, &name, given)).await;
         }
+        TableChange::OfType(name) => super::typed_table::set_type(d, &mut changed, name.as_ref())?,
         TableChange::Logged(_) if d.catalog.is_temporary_schema(table.schema) => {
             return Err(Error::new(
                 SqlState::INVALID_TABLE_DEFINITION,

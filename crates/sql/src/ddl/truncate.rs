@@ -96,7 +96,12 @@ fn include_referencing(
             .into_iter()
             .flat_map(|it| d.catalog.with_ancestors(it));
         let others: Vec<(ObjectId, String)> = holders
-            .flat_map(|it| d.catalog.referencing_tables(it.oid))
+            .flat_map(|it| {
+                d.catalog.referencing_tables(it.oid).filter(move |other| {
+                    let mut keys = other.foreign_keys.iter();
+                    cascade || keys.any(|key| key.referenced_table == it.oid && !key.not_enforced)
+                })
+            })
             .map(|other| (other.oid, other.name.clone()))
             .collect();
         for (other, name) in others {

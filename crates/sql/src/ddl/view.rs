@@ -147,6 +147,7 @@ pub(super) async fn create_view(
                 grouped_by_keys,
                 used_columns,
                 comment: None,
+                rule_comment: None,
                 column_comments: BTreeMap::new(),
                 triggers: Vec::new(),
                 rules: Vec::new(),

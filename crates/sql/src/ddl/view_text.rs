@@ -18,7 +18,7 @@ use std::sync::Arc;
 use types::{Error, Result};
 
 /// Stands for a column while the analyser is asked. It is no name of a user's.
-const PROBE: &str = "........pg.renamed........";
+pub(super) const PROBE: &str = "........pg.renamed........";
 
 fn views_over(d: &DdlContext<'_>, relation: ObjectId) -> Vec<Arc<View>> {
     let views = d.catalog.views_over(d.database, relation);

@@ -10,7 +10,7 @@
 //! and it is enough that each pair of neighbours was looked at since it became one. With other operators the group is read.
 
 use super::prepared::compile_over;
-use crate::catalog::descriptor::Table;
+use crate::catalog::descriptor::{IndexKey, Table};
 use crate::catalog::exclusion::Exclusion;
 use crate::context::{ReadView, StatementContext};
 use crate::direct::Scalar;
@@ -24,8 +24,10 @@ use datafusion::common::DFSchema;
 use std::ops::{Bound, ControlFlow};
 use std::sync::Arc;
 use txn::kv::{Key, Span};
+use types::packed::Value;
 use types::packed::inet::{CIDR, INET};
-use types::packed::range;
+use types::packed::multirange::Multirange;
+use types::packed::range::{self, Range};
 use types::{Datum, Error, Result, Row, SqlState, SqlType, key};
 
 /// Entries of one page where a group or the index is read.
@@ -79,6 +81,33 @@ impl Excluder {
 
     pub fn is_deferrable(&self) -> bool {
         self.exclusion.deferred.is_some()
+    }
+
+    /// 23514 for an empty period in a key WITHOUT OVERLAPS. It overlaps nothing, so the key would not be unique.
+    pub fn refuse_empty_period(&self, values: &[Datum]) -> Result<()> {
+        let (table, index) = (self.codec.table(), self.codec.index_descriptor(self.index));
+        let key = index
+            .columns
+            .last()
+            .filter(|_| self.exclusion.is_key)
+            .map(|it| &it.key);
+        let (Some(IndexKey::Column(position)), Some(period)) = (key, values.last()) else {
+            return Ok(());
+        };
+        let column = &table.columns[*position];
+        let is_empty = match period {
+            Datum::Null => false,
+            _ if range::is_range(&column.sql_type) => Range::unpack(period)?.cuts.is_none(),
+            _ => Multirange::unpack(period)?.is_empty(),
+        };
+        if !is_empty {
+            return Ok(());
+        }
+        let message = format!(
+            "empty WITHOUT OVERLAPS value found in column \"{}\" in relation \"{}\"",
+            column.name, table.name
+        );
+        Err(Error::new(SqlState::CHECK_VIOLATION, message))
     }
 
     /// Where the entries are that may conflict with these values. Nowhere if one is NULL.
@@ -195,6 +224,7 @@ impl Excluder {
                 for (entry, suffix, _) in &page.rows {
                     ctx.pace().await?;
                     let values = self.decode(&entry[prefix..], 0)?;
+                    self.refuse_empty_period(&values)?;
                     if values.iter().any(Datum::is_null) {
                         continue;
                     }

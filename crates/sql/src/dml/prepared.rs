@@ -348,7 +348,7 @@ impl Prepared {
         };
         let mut checks = Vec::with_capacity(table.checks.len());
         // Of several that a row violates, the first by name is told.
-        let mut by_name: Vec<_> = table.checks.iter().collect();
+        let mut by_name: Vec<_> = table.checks.iter().filter(|it| !it.not_enforced).collect();
         by_name.sort_by_key(|check| &check.name);
         for check in by_name {
             checks.push((
@@ -390,7 +390,7 @@ impl Prepared {
             true => &[][..],
             false => &table.foreign_keys[..],
         };
-        for key in keys {
+        for key in keys.iter().filter(|it| !it.not_enforced) {
             let parent = if key.referenced_table == table.oid {
                 table.clone()
             } else {
@@ -697,7 +697,7 @@ fn incoming_keys(planner: &Planner<'_>, table: &Arc<Table>) -> Result<Vec<Incomi
             for key in child
                 .foreign_keys
                 .iter()
-                .filter(|key| key.referenced_table == referenced.oid)
+                .filter(|key| key.referenced_table == referenced.oid && !key.not_enforced)
             {
                 let mut path = path_by_columns(child, &key.columns, |number| {
                     &referenced.columns[key.referenced_columns[number]].sql_type

@@ -24,6 +24,7 @@ fn world() -> World {
                 name: "t_a_check".into(),
                 expression: "a < 1000".into(),
                 not_valid: false,
+                not_enforced: false,
             });
         },
     );
@@ -347,6 +348,7 @@ fn family(on_delete: ReferentialAction, on_update: ReferentialAction, deferred: 
                 initially_deferred: deferred,
                 match_full: false,
                 not_valid: false,
+                not_enforced: false,
             });
         },
     );

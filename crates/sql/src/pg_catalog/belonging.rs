@@ -104,6 +104,9 @@ impl Rows<'_> {
         if let Some(partition) = &table.partition {
             self.on(own, (PG_CLASS, partition.parent), 'a')?;
         }
+        if let Some(named) = table.of_type {
+            self.on(own, (super::relations::PG_TYPE, named), 'n')?;
+        }
         for parent in &table.inheritance.parents {
             self.on(own, (PG_CLASS, *parent), 'n')?;
         }

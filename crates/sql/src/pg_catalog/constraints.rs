@@ -133,6 +133,7 @@ pub fn pg_constraint(ctx: &Listing<'_>) -> Result<Vec<Row>> {
                 constraint,
                 &index.name,
                 match index.exclusion() {
+                    // Also a key WITHOUT OVERLAPS. Tools do not ask version 15 for `conperiod`, and would write it as a plain key.
                     Some(_) => 'x',
                     None if index.tuning.is_primary => 'p',
                     None => 'u',

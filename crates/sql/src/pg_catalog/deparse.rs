@@ -191,7 +191,7 @@ pub fn index_definition(
     let columns = key_texts(catalog, path, table, index, pretty);
     let mut out = format!(
         "CREATE {}INDEX {} ON {on} USING {} ({})",
-        match index.unique || index.deferred_unique.is_some() {
+        match index.is_shown_unique() {
             true => "UNIQUE ",
             false => "",
         },
@@ -261,7 +261,7 @@ pub fn after_keys(table: &Table, index: &Index) -> String {
     out
 }
 
-/// `EXCLUDE USING …`; `None` if the index has no such constraint.
+/// `EXCLUDE USING …`, or a key WITHOUT OVERLAPS; `None` if the index has no such constraint.
 pub fn exclusion_definition(
     catalog: &Catalog,
     path: &[String],
@@ -270,6 +270,23 @@ pub fn exclusion_definition(
     pretty: bool,
 ) -> Option<String> {
     let exclusion = index.exclusion()?;
+    if exclusion.is_key {
+        let keys = Vec::from_iter(
+            index
+                .columns
+                .iter()
+                .map(|it| index_column(table, it, pretty)),
+        );
+        let (kind, keys, rest) = (
+            index.constraint_kind(),
+            keys.join(", "),
+            after_keys(table, index),
+        );
+        return Some(format!(
+            "{kind} ({keys} WITHOUT OVERLAPS){rest}{}",
+            deferral(index)
+        ));
+    }
     let keys = key_texts(catalog, path, table, index, pretty).into_iter();
     let operators = index
         .columns
@@ -366,7 +383,7 @@ pub fn constraint_definition(
             } else {
                 ""
             },
-            if check.not_valid { " NOT VALID" } else { "" }
+            validity(check.not_enforced, check.not_valid)
         ));
     }
     let key = table.foreign_keys.iter().find(|key| key.oid == oid)?;
@@ -405,10 +422,15 @@ pub fn constraint_definition(
     if key.initially_deferred {
         out.push_str(" INITIALLY DEFERRED");
     }
-    if key.not_valid {
-        out.push_str(" NOT VALID");
+    Some(out + validity(key.not_enforced, key.not_valid))
+}
+
+fn validity(not_enforced: bool, not_valid: bool) -> &'static str {
+    match (not_enforced, not_valid) {
+        (true, _) => " NOT ENFORCED",
+        (_, true) => " NOT VALID",
+        _ => "",
     }
-    Some(out)
 }
 
 /// The table whose constraint has this object id.

@@ -49,6 +49,7 @@ pub fn pg_description(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     }
     for view in ctx.catalog.views(database) {
         add(view.oid, PG_CLASS, 0, &view.comment)?;
+        add(rule_oid(view.oid), PG_REWRITE, 0, &view.rule_comment)?;
         for (position, comment) in &view.column_comments {
             add(view.oid, PG_CLASS, position + 1, &Some(comment.clone()))?;
         }

@@ -68,7 +68,7 @@ pub fn indexes(table: &Table) -> Vec<IndexView<'_>> {
             oid: index.oid,
             name: &index.name,
             columns: index.as_written().columns.clone(),
-            unique: index.unique || index.deferred_unique.is_some(),
+            unique: index.is_shown_unique(),
             primary: index.tuning.is_primary,
             index: Some(index),
         });

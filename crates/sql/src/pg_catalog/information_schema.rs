@@ -53,25 +53,41 @@ pub fn schemata(ctx: &StatementContext) -> Result<Vec<Row>> {
 
 pub fn tables(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "tables")?;
-    let mut add = |schema: &str, name: &str, view: bool, insertable: bool| {
-        out.push(&[
-            ("table_catalog", catalog_name(ctx)),
-            ("table_schema", text(schema)),
-            ("table_name", text(name)),
-            (
-                "table_type",
-                text(if crate::catalog::temporary::is_temporary(schema) {
-                    "LOCAL TEMPORARY"
-                } else if view {
-                    "VIEW"
-                } else {
-                    "BASE TABLE"
-                }),
-            ),
-            ("is_insertable_into", yes_no(insertable)),
-            ("is_typed", yes_no(false)),
-        ])
-    };
+    let mut add =
+        |schema: &str, name: &str, view: bool, insertable: bool, of_type: Option<ObjectId>| {
+            let named = of_type.and_then(|it| ctx.catalog.named_type(it));
+            out.push(&[
+                ("table_catalog", catalog_name(ctx)),
+                ("table_schema", text(schema)),
+                ("table_name", text(name)),
+                (
+                    "table_type",
+                    text(if crate::catalog::temporary::is_temporary(schema) {
+                        "LOCAL TEMPORARY"
+                    } else if view {
+                        "VIEW"
+                    } else {
+                        "BASE TABLE"
+                    }),
+                ),
+                ("is_insertable_into", yes_no(insertable)),
+                ("is_typed", yes_no(named.is_some())),
+                (
+                    "user_defined_type_catalog",
+                    named.map_or(Datum::Null, |_| catalog_name(ctx)),
+                ),
+                (
+                    "user_defined_type_schema",
+                    named.map_or(Datum::Null, |it| {
+                        text(&schema_name(&ctx.catalog, it.schema))
+                    }),
+                ),
+                (
+                    "user_defined_type_name",
+                    named.map_or(Datum::Null, |it| text(&it.name)),
+                ),
+            ])
+        };
 
     for table in shown_tables(ctx) {
         add(
@@ -79,6 +95,7 @@ pub fn tables(ctx: &Listing<'_>) -> Result<Vec<Row>> {
             &table.name,
             false,
             true,
+            table.of_type,
         )?;
     }
     for view in shown_views(ctx) {
@@ -88,6 +105,7 @@ pub fn tables(ctx: &Listing<'_>) -> Result<Vec<Row>> {
             true,
             updatable_columns(&ctx.catalog, view).contains(&true)
                 || is_replaced(view, Event::Insert, false),
+            None,
         )?;
     }
     for definition in ctx.definitions() {
@@ -96,6 +114,7 @@ pub fn tables(ctx: &Listing<'_>) -> Result<Vec<Row>> {
             definition.name,
             definition.kind == 'v',
             false,
+            None,
         )?;
     }
     Ok(out.rows)
@@ -306,6 +325,7 @@ struct Constraint<'a> {
     key: Option<&'a ForeignKey>,
     /// If it is DEFERRABLE: whether it is INITIALLY DEFERRED.
     deferral: Option<bool>,
+    not_enforced: bool,
 }
 
 fn constraints(table: &Table) -> Vec<Constraint<'_>> {
@@ -314,7 +334,7 @@ fn constraints(table: &Table) -> Vec<Constraint<'_>> {
         let constraint = index.primary
             || index
                 .index
-                .is_some_and(|i| i.constraint_oid.is_some() && i.exclusion().is_none());
+                .is_some_and(|i| i.constraint_oid.is_some() && i.is_shown_unique());
         if !constraint {
             continue;
         }
@@ -335,6 +355,7 @@ fn constraints(table: &Table) -> Vec<Constraint<'_>> {
                 .collect(),
             key: None,
             deferral: index.index.and_then(|it| it.deferral()),
+            not_enforced: false,
         });
     }
     for key in &table.foreign_keys {
@@ -344,6 +365,7 @@ fn constraints(table: &Table) -> Vec<Constraint<'_>> {
             columns: key.columns.clone(),
             key: Some(key),
             deferral: key.deferrable.then_some(key.initially_deferred),
+            not_enforced: key.not_enforced,
         });
     }
     for check in &table.checks {
@@ -353,6 +375,7 @@ fn constraints(table: &Table) -> Vec<Constraint<'_>> {
             columns: Vec::new(),
             key: None,
             deferral: None,
+            not_enforced: check.not_enforced,
         });
     }
     out
@@ -376,7 +399,7 @@ pub fn table_constraints(ctx: &Listing<'_>) -> Result<Vec<Row>> {
                     "initially_deferred",
                     yes_no(constraint.deferral == Some(true)),
                 ),
-                ("enforced", yes_no(true)),
+                ("enforced", yes_no(!constraint.not_enforced)),
             ])?;
         }
     }
@@ -564,13 +587,7 @@ pub fn views(ctx: &StatementContext) -> Result<Vec<Row>> {
                 text(&schema_name(&ctx.catalog, view.schema)),
             ),
             ("table_name", text(&view.name)),
-            (
-                "view_definition",
-                text(&with_types(
-                    ctx,
-                    &format!(" {};", syntax::readable(&view.query)),
-                )),
-            ),
+            ("view_definition", text(&super::rules::view_text(ctx, view))),
             (
                 "check_option",
                 text(view.check_option().as_deref().unwrap_or("NONE")),

@@ -72,6 +72,7 @@ pub fn pg_class(ctx: &Listing<'_>) -> Result<Vec<Row>> {
                     _ => 'r',
                 }),
             ),
+            ("reloftype", oid(table.of_type.unwrap_or(0))),
             ("relispartition", bool(table.partition.is_some())),
             ("relhassubclass", bool(table.children().next().is_some())),
             (
@@ -286,14 +287,14 @@ pub fn pg_matviews(ctx: &StatementContext) -> Result<Vec<Row>> {
         let Some(materialized) = &table.materialized else {
             continue;
         };
-        let query = format!(" {};", syntax::readable(&materialized.view.query));
+        let query = super::rules::view_text(ctx, &materialized.view);
         out.push(&[
             ("schemaname", text(&schema_name(&ctx.catalog, table.schema))),
             ("matviewname", text(&table.name)),
             ("matviewowner", role_name(&ctx.catalog, table.owner)),
             ("hasindexes", bool(!table.indexes.is_empty())),
             ("ispopulated", bool(materialized.populated)),
-            ("definition", text(&super::with_types(ctx, &query))),
+            ("definition", text(&query)),
         ])?;
     }
     Ok(out.rows)

@@ -310,6 +310,9 @@ pub(super) fn add_dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> 
         for relation in &routine.depends_on {
             add(PG_PROC, routine.oid, PG_CLASS, *relation)?;
         }
+        for key in crate::ddl::constraints_of_body(catalog, routine) {
+            add(PG_PROC, routine.oid, super::relations::PG_CONSTRAINT, key)?;
+        }
         callers.extend(routine.texts().map(|text| (PG_PROC, routine.oid, text)));
     }
     for table in catalog.tables(database(ctx)) {

@@ -8,6 +8,7 @@ use super::with_types;
 use crate::catalog::descriptor::{ObjectId, View};
 use crate::catalog::rules::Rule;
 use crate::context::StatementContext;
+use crate::ddl::later_columns::without_later_columns;
 use crate::ddl::quote_ident;
 use types::routine::Event;
 use types::{Result, Row};
@@ -112,17 +113,28 @@ pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Resu
     Ok(())
 }
 
+/// A view's query as all catalogs show it, between a blank and a semicolon.
+pub fn view_text(ctx: &StatementContext, view: &View) -> String {
+    let qualified = Qualifier::new(ctx).and_then(|it| it.view(view));
+    let query = qualified.as_ref().unwrap_or(&view.query);
+    let hiding = without_later_columns(&ctx.catalog, view, query);
+    let query = syntax::readable(hiding.as_ref().unwrap_or(query));
+    with_types(ctx, &format!(" {query};"))
+}
+
+/// The view whose rule has this object id.
+pub fn view_of_rule(ctx: &StatementContext, rule: ObjectId) -> Option<&View> {
+    let view: &View = ctx.catalog.stored_query(rule ^ OF_VIEW)?;
+    Some(view)
+}
+
 /// `pg_get_ruledef`.
 pub fn definition(ctx: &StatementContext, rule: ObjectId) -> Option<String> {
-    if let Some(view) = ctx.catalog.stored_query(rule ^ OF_VIEW) {
+    if let Some(view) = view_of_rule(ctx, rule) {
         let [schema, name] = name_of(ctx, view.oid)?.map(|it| quote_ident(&it));
-        let qualified = Qualifier::new(ctx).and_then(|it| it.view(view));
-        let query = with_types(
-            ctx,
-            &syntax::readable(qualified.as_ref().unwrap_or(&view.query)),
-        );
+        let query = view_text(ctx, view);
         return Some(format!(
-            "CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {schema}.{name} DO INSTEAD  {query};"
+            "CREATE RULE \"_RETURN\" AS\n    ON SELECT TO {schema}.{name} DO INSTEAD {query}"
         ));
     }
     let (relation, rule) = ctx

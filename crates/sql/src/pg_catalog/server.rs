@@ -243,13 +243,7 @@ pub fn pg_views(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("schemaname", text(&schema_name(&ctx.catalog, view.schema))),
             ("viewname", text(&view.name)),
             ("viewowner", role_name(&ctx.catalog, view.owner)),
-            (
-                "definition",
-                text(&with_types(
-                    ctx,
-                    &format!(" {};", syntax::readable(&view.query)),
-                )),
-            ),
+            ("definition", text(&super::rules::view_text(ctx, view))),
         ])?;
     }
     Ok(out.rows)

@@ -325,6 +325,10 @@ impl<'p> Binder<'p> {
             None if types::packed::xid::XID.is(to) => {
                 self.coerce_built_in(self.before_cast_to_xid(typed), to, explicit)
             }
+            None if self.is_typed_row(&typed.ty, to) => {
+                let record = self.coerce_built_in(typed, &SqlType::Record, explicit)?;
+                self.coerce_built_in(record, to, explicit)
+            }
             None => self.coerce_built_in(typed, to, explicit),
         }
     }

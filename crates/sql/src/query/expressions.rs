@@ -72,6 +72,7 @@ impl Binder<'_> {
         let typed =
             self.deeper(|binder| binder.deriving(expr, |binder| binder.expr_at_level(expr, site)))?;
         self.permission.uses_as(expr, &typed.expr)?;
+        self.note_name_of_body(expr, &typed.expr);
         if let Some(met) = &mut self.names_met
             && super::permission::last_name(expr).is_some()
         {

@@ -12,6 +12,7 @@ use crate::functions::{ScalarFunction, operator_function};
 use datafusion::logical_expr::{Expr, Operator};
 use sqlparser::ast;
 use std::borrow::Cow;
+use types::packed::inet::{CIDR, INET};
 use types::{Error, Result, SqlState, SqlType};
 
 /// Rows of up to so many fields are ordered by a chain of comparisons, which an index can serve. Longer ones are halved: the
@@ -234,7 +235,7 @@ impl<'p> Binder<'p> {
                 false => self.operator(&symbol(), left, right),
             };
         }
-        let Some(common) = comparison_type(&left.ty, &right.ty) else {
+        let Some(mut common) = comparison_type(&left.ty, &right.ty) else {
             return match self.made_comparable([&left, &right])? {
                 Some([left, right]) => self.compare(left, operator, right),
                 None if is_distinct_test => Err(undefined_operator("=", Some(&left.ty), &right.ty)),
@@ -244,6 +245,14 @@ impl<'p> Binder<'p> {
                 }
             };
         };
+        // PostgreSQL compares all of them as `inet`. A constant that is a `cidr` stays one here, for indexes and partitions.
+        if CIDR.is(&common)
+            && [&left, &right]
+                .into_iter()
+                .any(|it| self.coerce(it.clone(), &common, false).is_err())
+        {
+            common = INET.sql_type();
+        }
         super::collations::check_determined(&common)?;
         if common == SqlType::Record {
             super::records::check_comparable(&left.ty, &right.ty)?;

@@ -291,6 +291,18 @@ impl<'p> Binder<'p> {
         self.in_view.is_some() || !self.permission.in_policies.is_empty()
     }
 
+    /// Leaves out the names in other texts that are bound along with the body.
+    pub(super) fn note_name_of_body(&self, written: &ast::Expr, value: &Expr) {
+        let around = &self.planner.surrounding;
+        if let Some(names) = around.names
+            && let Some(name) = last_name(written)
+            && around.variables.is_some_and(|it| it.within.len() == 1)
+            && !self.is_in_view_or_policy()
+        {
+            names.lock().push((super::names::fold(name), value.clone()));
+        }
+    }
+
     /// The rights with which names are looked up. Those in views and policies were when these were defined.
     pub(super) fn naming_rights(&self) -> Rights<'p> {
         let is_stored = self.is_in_view_or_policy() || self.planner.surrounding.is_stored;

@@ -39,6 +39,8 @@ pub struct Surrounding<'a> {
     pub variables: Option<&'a crate::routines::Variables>,
     /// Where calls of routines are noted.
     pub calls: Option<&'a parking_lot::Mutex<crate::routines::PlannedCalls>>,
+    /// Where the names in a routine's body are noted, each with what it stands for.
+    pub names: Option<&'a parking_lot::Mutex<Vec<(String, datafusion::logical_expr::Expr)>>>,
     /// Where the types of its expressions are noted.
     pub expression_types: Option<&'a crate::pg_catalog::extension_names::ExpressionTypes>,
     /// The values of its parameters, for the few places where a plan needs them; empty until they are known. `None`: it will not

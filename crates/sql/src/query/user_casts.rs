@@ -9,6 +9,7 @@ use super::routine_calls::without_rows;
 use super::scope::Typed;
 use crate::catalog::descriptor::ObjectId;
 use crate::catalog::lesser::Cast;
+use crate::catalog::row_types::relation_of_rows;
 use crate::direct::Scalar;
 use crate::functions::ScalarFunction;
 use std::sync::Arc;
@@ -47,7 +48,15 @@ impl Planner<'_> {
 impl<'p> Binder<'p> {
     /// Whether `context` allows the conversion, by a built-in cast or a user's.
     pub(super) fn can_cast(&self, from: &SqlType, to: &SqlType, context: CastContext) -> bool {
-        can_cast(from, to, context) || self.user_cast(from, to, context).is_some()
+        can_cast(from, to, context)
+            || self.user_cast(from, to, context).is_some()
+            || self.is_typed_row(from, to)
+    }
+
+    /// Whether it is the row type of a table OF that type, for whose values its rows may stand.
+    pub(super) fn is_typed_row(&self, from: &SqlType, to: &SqlType) -> bool {
+        let of_type = || self.planner.catalog.table(relation_of_rows(from)?)?.of_type;
+        from.is_record() && of_type() == Some(to.oid())
     }
 
     /// [`super::overload::choose`] with the implicit casts of users.

@@ -67,6 +67,7 @@ fn table() -> Table {
         partitioning: None,
         partition: None,
         inheritance: Default::default(),
+        of_type: None,
         part_comments: Default::default(),
         streamed: Default::default(),
     }

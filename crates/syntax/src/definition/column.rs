@@ -96,7 +96,7 @@ impl Parser<'_> {
                 index_type: None,
                 columns: Vec::new(),
                 index_options: Vec::new(),
-                characteristics: self.characteristics()?,
+                characteristics: self.deferral()?,
             })
         } else if self.eat(K::Unique) {
             let nulls_distinct = self.nulls_distinct()?;
@@ -108,7 +108,7 @@ impl Parser<'_> {
                 index_type: None,
                 columns: Vec::new(),
                 index_options: Vec::new(),
-                characteristics: self.characteristics()?,
+                characteristics: self.deferral()?,
                 nulls_distinct,
             })
         } else if self.eat(K::Check) {
@@ -133,6 +133,11 @@ impl Parser<'_> {
                 });
             }
             return Ok(true);
+        } else if let Some(enforced) = self.enforced()? {
+            return Err(Error::syntax(format!(
+                "misplaced {} clause",
+                enforcement(enforced)
+            )));
         } else if name.is_some() {
             return Err(self.unexpected());
         } else {
@@ -217,8 +222,25 @@ impl Parser<'_> {
         matches!(action, Action::SetNull | Action::SetDefault) && self.at(Symbol::LeftParen)
     }
 
-    /// `DEFERRABLE INITIALLY DEFERRED` and its like.
+    /// What [`Self::deferral`] reads, and whether the constraint is ENFORCED.
     pub(super) fn characteristics(&mut self) -> Result<Option<ConstraintCharacteristics>> {
+        let before = self.deferral()?;
+        let Some(enforced) = self.enforced()? else {
+            return Ok(before);
+        };
+        let (before, after) = (
+            before.unwrap_or_default(),
+            self.deferral()?.unwrap_or_default(),
+        );
+        Ok(Some(ConstraintCharacteristics {
+            deferrable: before.deferrable.or(after.deferrable),
+            initially: before.initially.or(after.initially),
+            enforced: Some(enforced),
+        }))
+    }
+
+    /// `DEFERRABLE INITIALLY DEFERRED` and its like.
+    pub(super) fn deferral(&mut self) -> Result<Option<ConstraintCharacteristics>> {
         let mut found = ConstraintCharacteristics::default();
         loop {
             if found.deferrable.is_none() && self.eat_all(&[K::Not, K::Deferrable]) {
@@ -232,27 +254,23 @@ impl Parser<'_> {
                     None => return Err(self.unexpected()),
                 });
             } else {
-                let enforced = match found.enforced {
-                    None => self.enforced()?,
-                    Some(_) => None,
-                };
-                if enforced.is_none() {
-                    break;
-                }
-                found.enforced = enforced;
+                let said = found.deferrable.is_some() || found.initially.is_some();
+                return Ok(said.then_some(found));
             }
         }
-        let said =
-            found.deferrable.is_some() || found.initially.is_some() || found.enforced.is_some();
-        Ok(said.then_some(found))
     }
 
-    pub(super) fn enforced(&mut self) -> Result<Option<bool>> {
-        if self.at(K::Not) && self.is_word(1, "enforced") {
-            return Err(Error::unsupported("a constraint that is NOT ENFORCED")
-                .hint("Leave it out. To spare only the rows that are there, add it NOT VALID."));
+    fn enforced(&mut self) -> Result<Option<bool>> {
+        let mut found = None;
+        while self.is_word(usize::from(self.at(K::Not)), "enforced") {
+            if found.replace(!self.eat(K::Not)).is_some() {
+                return Err(Error::syntax(
+                    "multiple ENFORCED/NOT ENFORCED clauses not allowed",
+                ));
+            }
+            self.next();
         }
-        Ok(self.eat_word("enforced").then_some(true))
+        Ok(found)
     }
 
     pub(super) fn nulls_distinct(&mut self) -> Result<NullsDistinctOption> {
@@ -327,4 +345,8 @@ impl Parser<'_> {
         self.expect_all(&[K::By, K::Default])?;
         Ok(GeneratedAs::ByDefault)
     }
+}
+
+pub(super) fn enforcement(enforced: bool) -> &'static str {
+    if enforced { "ENFORCED" } else { "NOT ENFORCED" }
 }

@@ -1,5 +1,6 @@
 //! Constraints of tables.
 
+use super::column::enforcement;
 use super::unkept::Unkept;
 use crate::change::{MARK, marked};
 use crate::keywords::Keyword as K;
@@ -147,6 +148,8 @@ impl Parser<'_> {
             let mut key = self.foreign_key(columns)?;
             key.name = name;
             TableConstraint::ForeignKey(key)
+        } else if self.at(K::Exclude) || self.at_temporal_key() {
+            self.exclusion(start)?
         } else if self.eat(K::Unique) {
             if let Some(using) = self.using_index(&name)? {
                 TableConstraint::UniqueUsingIndex(using)
@@ -161,7 +164,7 @@ impl Parser<'_> {
                     index_type: None,
                     columns,
                     index_options: Vec::new(),
-                    characteristics: self.characteristics()?,
+                    characteristics: self.deferral()?,
                     nulls_distinct,
                 })
             }
@@ -177,11 +180,9 @@ impl Parser<'_> {
                     index_type: None,
                     columns,
                     index_options: Vec::new(),
-                    characteristics: self.characteristics()?,
+                    characteristics: self.deferral()?,
                 })
             }
-        } else if self.at(K::Exclude) {
-            self.exclusion(start)?
         } else if self.eat_all(&[K::Not, K::Null]) {
             let column = Expr::Identifier(self.column_id()?);
             self.after_not_null(name.as_ref())?;
@@ -235,10 +236,18 @@ impl Parser<'_> {
                     let known = key.characteristics.get_or_insert_default();
                     known.deferrable = known.deferrable.or(more.deferrable);
                     known.initially = known.initially.or(more.initially);
+                    known.enforced = known.enforced.or(more.enforced);
                 } else if more.deferrable == Some(true)
                     || more.initially == Some(sqlparser::ast::DeferrableInitial::Deferred)
                 {
                     return cannot_be("DEFERRABLE");
+                } else if let Some(enforced) = more.enforced {
+                    match constraint {
+                        TableConstraint::Check(check) if kind == "CHECK" => {
+                            check.enforced = Some(enforced)
+                        }
+                        _ => return cannot_be(enforcement(enforced)),
+                    }
                 }
             } else {
                 return Ok(not_valid);
@@ -253,34 +262,29 @@ impl Parser<'_> {
         Ok(Some(ConstraintUsingIndex {
             name: name.clone(),
             index_name: self.column_id()?,
-            characteristics: self.characteristics()?,
+            characteristics: self.deferral()?,
         }))
     }
 
     fn key_columns(&mut self) -> Result<Vec<IndexColumn>> {
-        let mut columns = self.in_parens(|p| {
-            let name = p.column_id()?;
-            match p.at_all(&[K::Without, K::Overlaps]) {
-                true => {
-                    Err(Error::unsupported("WITHOUT OVERLAPS").hint("Use an EXCLUDE constraint."))
-                }
-                false => Ok(name),
-            }
-        })?;
+        let mut columns = self.columns()?;
         if self.eat(K::Include) {
             columns.extend(self.second_list()?);
         }
-        let columns = columns.into_iter().map(|name| IndexColumn {
-            column: OrderByExpr {
-                expr: Expr::Identifier(name),
-                options: OrderByOptions {
-                    asc: None,
-                    nulls_first: None,
-                },
-                with_fill: None,
+        Ok(columns.into_iter().map(key_column).collect())
+    }
+}
+
+pub(super) fn key_column(name: Ident) -> IndexColumn {
+    IndexColumn {
+        column: OrderByExpr {
+            expr: Expr::Identifier(name),
+            options: OrderByOptions {
+                asc: None,
+                nulls_first: None,
             },
-            operator_class: None,
-        });
-        Ok(columns.collect())
+            with_fill: None,
+        },
+        operator_class: None,
     }
 }

@@ -92,10 +92,24 @@ impl Parser<'_> {
             expr: condition.clone(),
             enforced: None,
         };
+        let mut check = TableConstraint::Check(check);
+        let not_valid = self.constraint_attributes(&mut check)?;
+        if let TableConstraint::Check(CheckConstraint {
+            enforced: Some(enforced),
+            ..
+        }) = check
+        {
+            let marked = super::column::enforcement(enforced);
+            let message = format!("CHECK constraints cannot be marked {marked}");
+            return Err(types::Error::new(
+                types::SqlState::FEATURE_NOT_SUPPORTED,
+                message,
+            ));
+        }
         Ok(DomainChange::AddCheck {
             name,
             condition,
-            not_valid: self.constraint_attributes(&mut TableConstraint::Check(check))?,
+            not_valid,
         })
     }
 

@@ -147,7 +147,8 @@ pub enum TypeChange {
     Rename(Ident),
     SetSchema(Ident),
     SetOwner(Ident),
-    Attributes(Vec<AttributeChange>),
+    /// Each with whether it says CASCADE.
+    Attributes(Vec<(AttributeChange, bool)>),
 }
 
 /// What ALTER TYPE asks of a composite type.

@@ -19,20 +19,21 @@ impl Parser<'_> {
             .transient(unlogged)
             .if_not_exists(if_not_exists)
             .build();
-        if self.at(K::Of) {
-            return Err(Error::unsupported("CREATE TABLE … OF"));
-        }
-        let mut of = None;
-        if self.eat_all(&[K::Partition, K::Of]) {
+        let (mut of, is_typed) = (None, self.eat(K::Of));
+        if is_typed {
+            // The tree has no place of its own for the type.
+            table.clone = Some(self.any_name()?);
+            self.partition_elements(&mut table)?;
+        } else if self.eat_all(&[K::Partition, K::Of]) {
             let parent = self.qualified_name()?;
             self.partition_elements(&mut table)?;
             of = Some((parent, self.partition_bound()?));
         }
         let (only_names, has_columns) = (
             self.only_names(),
-            of.is_some() || self.at(Symbol::LeftParen),
+            is_typed || of.is_some() || self.at(Symbol::LeftParen),
         );
-        if of.is_none() && has_columns {
+        if !is_typed && of.is_none() && has_columns {
             match only_names {
                 true => {
                     let names = self.columns()?;
@@ -45,7 +46,7 @@ impl Parser<'_> {
         {
             return Err(self.unexpected());
         }
-        if self.eat(K::Inherits) {
+        if !is_typed && self.eat(K::Inherits) {
             table.inherits = Some(self.in_parens(Self::qualified_name)?);
         }
         let by = self.partition_by()?;

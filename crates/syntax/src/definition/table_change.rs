@@ -21,8 +21,9 @@ use types::{Error, Result, SqlState};
 pub enum TableChange {
     Known(AlterTableOperation),
     Column(Ident, ColumnChange),
-    /// `ALTER CONSTRAINT`.
-    Deferral(Ident, Option<ConstraintCharacteristics>),
+    /// `None`: NOT OF.
+    OfType(Option<ObjectName>),
+    AlterConstraint(Ident, Option<ConstraintCharacteristics>),
     Logged(bool),
     Attach(ObjectName, super::PartitionBound),
     Detach {
@@ -90,7 +91,11 @@ impl Parser<'_> {
             if self.at(K::Inherit) || self.at_all(&[K::No, K::Inherit]) {
                 return Err(Error::unsupported("ALTER CONSTRAINT … INHERIT"));
             }
-            TableChange::Deferral(name, self.characteristics()?)
+            TableChange::AlterConstraint(name, self.characteristics()?)
+        } else if self.eat(K::Of) {
+            TableChange::OfType(Some(self.any_name()?))
+        } else if self.eat_all(&[K::Not, K::Of]) {
+            TableChange::OfType(None)
         } else if self.eat_all(&[K::Set, K::Logged]) {
             TableChange::Logged(true)
         } else if self.eat_all(&[K::Set, K::Unlogged]) {

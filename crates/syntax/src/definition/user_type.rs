@@ -112,7 +112,7 @@ impl Parser<'_> {
         })
     }
 
-    fn attribute_change(&mut self) -> Result<AttributeChange> {
+    fn attribute_change(&mut self) -> Result<(AttributeChange, bool)> {
         let change = if self.eat_all(&[K::Add, K::Attribute]) {
             AttributeChange::Add(self.attribute()?)
         } else if self.eat_all(&[K::Drop, K::Attribute]) {
@@ -134,8 +134,9 @@ impl Parser<'_> {
             self.expect(K::Type)?;
             AttributeChange::SetType(self.attribute_named(name)?)
         };
-        // It is about typed tables, of which there are none.
-        self.drop_behavior();
-        Ok(change)
+        Ok((
+            change,
+            self.drop_behavior() == Some(ast::DropBehavior::Cascade),
+        ))
     }
 }

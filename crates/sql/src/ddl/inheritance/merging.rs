@@ -70,8 +70,10 @@ pub(in crate::ddl) async fn merge(
         }
     }
     for check in Vec::from_iter(parents.iter().flat_map(|it| it.inheritable_checks())) {
-        if let Some(known) = table.checks.iter().find(|it| it.name == check.name) {
-            if is_same_check(table, known, check) {
+        if let Some(at) = table.checks.iter().position(|it| it.name == check.name) {
+            if is_same_check(table, &table.checks[at], check) {
+                table.checks[at].not_enforced &= check.not_enforced;
+                table.checks[at].not_valid &= check.not_enforced;
                 continue;
             }
             let message = format!(
@@ -83,7 +85,7 @@ pub(in crate::ddl) async fn merge(
         let oid = d.ids.object_id().await?;
         table.checks.push(Check {
             oid,
-            not_valid: false,
+            not_valid: check.not_enforced,
             ..check.clone()
         });
         table.inheritance.given.insert(Part::Check { oid });
@@ -107,9 +109,14 @@ pub(in crate::ddl) fn redefine_check(
     if !table.inheritance.given.contains(&part) || !is_same_check(table, &table.checks[at], new) {
         return Ok(None);
     }
-    if no_inherit {
+    if no_inherit || new.not_enforced && !table.checks[at].not_enforced {
+        let kind = if no_inherit {
+            "inherited"
+        } else {
+            "NOT ENFORCED"
+        };
         let message = format!(
-            "constraint \"{}\" conflicts with inherited constraint on relation \"{}\"",
+            "constraint \"{}\" conflicts with {kind} constraint on relation \"{}\"",
             new.name, table.name
         );
         return Err(Error::new(SqlState::INVALID_OBJECT_DEFINITION, message));
@@ -120,6 +127,7 @@ pub(in crate::ddl) fn redefine_check(
     ));
     table.inheritance.given.remove(&part);
     table.checks[at].not_valid &= new.not_valid;
+    table.checks[at].not_enforced &= new.not_enforced;
     Ok(Some(at))
 }
 

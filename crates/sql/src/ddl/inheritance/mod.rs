@@ -182,9 +182,11 @@ fn is_same_check(table: &Table, a: &Check, b: &Check) -> bool {
 }
 
 /// 42P17 unless a child's own check holds wherever the same one of its parent must.
-fn must_serve(child: &Table, own: &Check, wanted: &Check) -> Result<()> {
+pub(super) fn must_serve(child: &Table, own: &Check, wanted: &Check) -> Result<()> {
     let kind = if child.inheritance.withheld.contains(&own.oid) {
         "non-inherited"
+    } else if own.not_enforced && !wanted.not_enforced {
+        "NOT ENFORCED"
     } else if own.not_valid && !wanted.not_valid {
         "NOT VALID"
     } else {

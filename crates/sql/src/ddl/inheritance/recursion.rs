@@ -237,7 +237,10 @@ async fn hand_down(
     let columns = &new.columns[old.columns.len()..];
     let is_gained = |check: &&Check| {
         let mut known = old.checks.iter();
-        !known.any(|it| (it.oid, it.not_valid) == (check.oid, check.not_valid))
+        !known.any(|it| {
+            (it.oid, it.not_valid, it.not_enforced)
+                == (check.oid, check.not_valid, check.not_enforced)
+        })
     };
     let checks = Vec::from_iter(new.inheritable_checks().filter(is_gained));
     if only {
@@ -313,7 +316,7 @@ async fn give_not_null(d: &mut DdlContext<'_>, child: ObjectId, name: &str) -> R
     d.put_table(changed).map(drop)
 }
 
-/// Unless it `is_new`, the parent's check has been validated.
+/// Unless it `is_new`, the parent's check has been validated, or has come to be enforced.
 async fn give_check(
     d: &mut DdlContext<'_>,
     child: ObjectId,
@@ -322,6 +325,16 @@ async fn give_check(
 ) -> Result<()> {
     let (child, name) = (current(d, child)?, &check.name);
     if !is_new {
+        if let Some(at) = child
+            .checks
+            .iter()
+            .position(|it| it.name == *name && it.not_enforced)
+        {
+            let mut changed = Table::clone(&child);
+            changed.checks[at].not_enforced = false;
+            changed.checks[at].not_valid = check.not_valid;
+            return settle(d, &child, changed, vec![Added::Check(at)]).await;
+        }
         return alter_constraint::validate_constraint(d, &child, name).await;
     }
     let mut named = child.checks.iter().filter(|it| it.name == *name);

@@ -45,7 +45,8 @@ async fn validate(d: &mut DdlContext<'_>, check: &mut ConstraintCheck) -> Result
         known.not_valid &= known.oid != check.constraint;
     }
     for known in &mut table.foreign_keys {
-        known.not_valid &= known.oid != check.constraint;
+        // It may have been altered since the job began.
+        known.not_valid &= known.oid != check.constraint || known.not_enforced;
     }
     d.put_table(table)?;
     Ok(true)

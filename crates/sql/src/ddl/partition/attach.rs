@@ -25,6 +25,12 @@ pub(in crate::ddl) async fn attach_named(
             format!("\"{}\" is already a partition", table.name),
         ));
     }
+    if table.of_type.is_some() {
+        return Err(Error::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            "cannot attach a typed table as partition",
+        ));
+    }
     if table.inheritance.has_relatives() {
         let kind = if table.inheritance.parents.is_empty() {
             "parent"
@@ -129,7 +135,7 @@ pub(in crate::ddl) async fn detach(
         for key in other
             .foreign_keys
             .iter()
-            .filter(|key| holders.contains(&key.referenced_table))
+            .filter(|key| !key.not_enforced && holders.contains(&key.referenced_table))
         {
             validation::check_rows(d, &other, key.oid)
                 .await

@@ -231,6 +231,9 @@ async fn renew(
     match original {
         Inheritable::Check(wanted) => {
             for check in changed.checks.iter_mut().filter(|it| it.oid == own) {
+                if check.not_enforced {
+                    crate::ddl::inheritance::must_serve(&table, check, wanted)?;
+                }
                 unchecked = check.not_valid && !wanted.not_valid;
                 check.not_valid &= wanted.not_valid;
                 check.name.clone_from(&wanted.name);
@@ -239,7 +242,8 @@ async fn renew(
         Inheritable::ForeignKey(wanted) => {
             for key in changed.foreign_keys.iter_mut().filter(|it| it.oid == own) {
                 unchecked = key.not_valid && !wanted.not_valid;
-                key.not_valid &= wanted.not_valid;
+                key.not_valid = key.not_valid && wanted.not_valid || wanted.not_enforced;
+                key.not_enforced = wanted.not_enforced;
                 (key.deferrable, key.initially_deferred) =
                     (wanted.deferrable, wanted.initially_deferred);
             }
@@ -391,7 +395,7 @@ async fn copy_index(
         }
     }
     copy.name = match original.constraint_oid {
-        Some(_) if copy.exclusion().is_some() => {
+        Some(_) if copy.exclusion().is_some_and(|it| !it.is_key) => {
             copy.constraint_oid = Some(d.ids.object_id().await?);
             let keys = index::key_names(table, &copy.as_written().columns, &copy.include);
             choose_relation_name(

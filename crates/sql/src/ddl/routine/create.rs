@@ -8,7 +8,7 @@ use crate::catalog::store::{self, NameKind};
 use crate::ddl::DdlContext;
 use crate::ddl::names::{ident, object_name};
 use crate::dml;
-use crate::routines::PlannedCalls;
+use crate::query::Planner;
 use crate::routines::{Callee, Variables, program};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -90,7 +90,9 @@ pub(in crate::ddl) async fn create(
             != Some("off");
     let calls = Mutex::default();
     if is_checked && routine.aggregate.is_none() && extension.is_none() {
-        check_body(d, &Arc::new(routine.clone()), &calls)?;
+        let mut planner = d.analyser.planner_for(d.catalog)?;
+        planner.surrounding.calls = Some(&calls);
+        check_body(&planner, &Arc::new(routine.clone()))?;
     }
     if routine.language == Language::StandardSql {
         super::standard_body::bind(d, &mut routine, &calls.into_inner())?;
@@ -285,11 +287,7 @@ fn check_replacement(old: &Routine, new: &Routine) -> Result<()> {
 }
 
 /// Reads the body. Statements of a function in SQL are planned, too, where their types and names are known by now.
-fn check_body(
-    d: &DdlContext<'_>,
-    routine: &Arc<Routine>,
-    calls: &Mutex<PlannedCalls>,
-) -> Result<()> {
+pub(super) fn check_body(planner: &Planner<'_>, routine: &Arc<Routine>) -> Result<()> {
     let program = program(routine)?;
     // The names in a standard body are looked up now, whatever the routine sets when it runs.
     let has_own_path = routine.language != Language::StandardSql
@@ -300,23 +298,25 @@ fn check_body(
     if routine.types().any(pseudo::is_polymorphic) || has_own_path {
         return Ok(());
     }
-    let callee = Callee::new(d.catalog, routine, None)?;
+    let callee = Callee::new(planner.catalog, routine, None)?;
     callee.check_steps(&program.steps)?;
     let types = callee.variable_types(
         &program,
-        d.catalog,
-        d.database,
-        &d.statement.settings.search_path,
+        planner.catalog,
+        planner.database,
+        &planner.settings.search_path,
     )?;
     if routine.language == Language::Plpgsql {
         return Ok(());
     }
     let mut columns = None;
     for fragment in &program.fragments {
-        let variables = Variables::new(&program, &fragment.references, |at| types[at].clone());
-        let mut planner = d.analyser.planner_for(d.catalog)?;
+        let mut variables = Variables::new(&program, &fragment.references, |at| types[at].clone());
+        variables
+            .within
+            .extend(planner.surrounding.is_stored.then_some(routine.oid));
+        let mut planner = Planner { ..*planner };
         planner.surrounding.variables = Some(&variables);
-        planner.surrounding.calls = Some(calls);
         let planned = match &variables.expand(&fragment.statement) {
             Statement::Query(query) => planner
                 .query(query, &variables.declared())

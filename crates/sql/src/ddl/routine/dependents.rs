@@ -67,7 +67,7 @@ pub(in crate::ddl) async fn remove(d: &mut DdlContext<'_>, oid: ObjectId) -> Res
     d.remove(oid)
 }
 
-fn shown(d: &DdlContext<'_>, routine: &Routine) -> String {
+pub(super) fn shown(d: &DdlContext<'_>, routine: &Routine) -> String {
     format!(
         "function {}",
         d.catalog

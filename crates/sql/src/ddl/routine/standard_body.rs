@@ -1,25 +1,143 @@
 //! The text of a body that is written with RETURN or BEGIN ATOMIC. Its names keep the meaning that they had, as those of a view.
 
-use crate::catalog::descriptor::{Descriptor, ObjectId};
+use super::body_columns::{KeptName, plan};
+use crate::catalog::Catalog;
+use crate::catalog::descriptor::{Descriptor, ObjectId, Table};
 use crate::catalog::routines::Routine;
 use crate::ddl::view_text::Moved;
 use crate::ddl::{DdlContext, definition_types, view};
+use crate::query::names::object_name;
 use crate::routines::{PlannedCalls, program};
-use sqlparser::ast::VisitMut;
+use sqlparser::ast::{self, VisitMut, Visitor};
+use std::ops::ControlFlow;
+use std::sync::Arc;
 use syntax::Statement;
 use txn::kv::LockMode;
-use types::{Error, Result};
+use types::{Error, Result, SqlState};
 
 /// What is done to each statement of a body.
 enum Edit<'a, 'd> {
     Bind(&'a DdlContext<'d>, &'a PlannedCalls),
     Follow(Moved<'a>),
+    Alias(KeptName<'a>),
 }
 
 /// Of a new routine, with the calls that planning its body has found.
 pub(super) fn bind(d: &DdlContext<'_>, routine: &mut Routine, calls: &PlannedCalls) -> Result<()> {
     calls.must_be_bound()?;
-    rewrite(routine, Edit::Bind(d, calls))
+    rewrite(routine, Edit::Bind(d, calls))?;
+    if !Forms::of(routine).has_groups {
+        return Ok(());
+    }
+    let needs_key = |table: &&Arc<Table>| {
+        let mut catalog = Catalog::clone(d.catalog);
+        catalog.put(Descriptor::Table(Table {
+            primary_key: None,
+            sharding: Default::default(),
+            ..Table::clone(table)
+        }));
+        let (_, failure) = plan(d, &Arc::new(catalog), routine, &[]);
+        failure.is_some_and(|it| it.state == SqlState::GROUPING_ERROR)
+    };
+    let tables = routine
+        .depends_on
+        .iter()
+        .filter_map(|it| d.catalog.table(*it));
+    routine.grouped_by_keys = tables.filter(needs_key).map(|it| it.oid).collect();
+    Ok(())
+}
+
+/// The constraints without which a routine cannot be made, and which a dump must therefore have before it.
+pub(crate) fn constraints_of_body(catalog: &Catalog, routine: &Routine) -> Vec<ObjectId> {
+    if routine.depends_on.is_empty() {
+        return Vec::new();
+    }
+    let named = Forms::of(routine).inserts.into_iter().filter_map(|insert| {
+        let Some(ast::OnInsert::OnConflict(on)) = &insert.on else {
+            return None;
+        };
+        let Some(ast::ConflictTarget::OnConstraint(name)) = &on.conflict_target else {
+            return None;
+        };
+        let table = catalog.table(target_of(catalog, routine, &insert)?)?;
+        crate::ddl::comment::constraint_oid(table, object_name(name).last()?)
+    });
+    let keys = routine
+        .grouped_by_keys
+        .iter()
+        .filter_map(|it| catalog.table(*it)?.primary_key.as_ref());
+    named.chain(keys.map(|it| it.constraint_oid)).collect()
+}
+
+/// Gives the output columns of a name that name as their alias.
+pub(super) fn keep_name(routine: &mut Routine, name: &str) -> Result<()> {
+    rewrite(routine, Edit::Alias(KeptName(name)))
+}
+
+/// The relation that an INSERT in a body writes.
+pub(super) fn target_of(
+    catalog: &Catalog,
+    routine: &Routine,
+    insert: &ast::Insert,
+) -> Option<ObjectId> {
+    let ast::TableObject::TableName(name) = &insert.table else {
+        return None;
+    };
+    let [schema, name]: [String; 2] = object_name(name).try_into().ok()?;
+    Some(
+        catalog
+            .resolve(routine.database, &[], Some(&schema), &name)?
+            .oid(),
+    )
+}
+
+/// The parts of a body that need something of a table which no expression names.
+#[derive(Default)]
+pub(super) struct Forms {
+    pub inserts: Vec<ast::Insert>,
+    /// The columns of USING.
+    pub joined_by: Vec<String>,
+    has_groups: bool,
+}
+
+impl Forms {
+    pub fn of(routine: &Routine) -> Forms {
+        let mut forms = Forms::default();
+        for fragment in program(routine).iter().flat_map(|it| &it.fragments) {
+            let _ = match &fragment.statement {
+                Statement::Query(query) | Statement::ChangeWith(query) => {
+                    syntax::walk::visit(query, &mut forms)
+                }
+                Statement::Change(change) => syntax::walk::visit(change, &mut forms),
+                _ => continue,
+            };
+        }
+        forms
+    }
+}
+
+impl Visitor for Forms {
+    type Break = ();
+
+    fn pre_visit_statement(&mut self, statement: &ast::Statement) -> ControlFlow<()> {
+        if let ast::Statement::Insert(insert) = statement {
+            self.inserts.push(insert.clone());
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_select(&mut self, select: &ast::Select) -> ControlFlow<()> {
+        self.has_groups |=
+            matches!(&select.group_by, ast::GroupByExpr::Expressions(keys, _) if !keys.is_empty());
+        for join in select.from.iter().flat_map(|it| &it.joins) {
+            if let Some(ast::JoinConstraint::Using(names)) =
+                view::constraint_of(&join.join_operator)
+            {
+                self.joined_by.extend(names.iter().flat_map(object_name));
+            }
+        }
+        ControlFlow::Continue(())
+    }
 }
 
 /// Gives a relation another schema or name in all bodies that name it. Both are `[schema, name]`.
@@ -90,6 +208,10 @@ impl Edit<'_, '_> {
                 definition_types::bind_expression(d, &mut tree);
                 let (tree, found) = view::bound(d, &tree, true)?;
                 relations.extend(found);
+                Ok(tree.to_string())
+            }
+            Edit::Alias(name) => {
+                let _ = syntax::walk::visit_mut(&mut tree, name);
                 Ok(tree.to_string())
             }
             Edit::Follow(moved) => {

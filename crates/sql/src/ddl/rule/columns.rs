@@ -106,7 +106,7 @@ fn name_target_columns(action: &mut ast::Statement, columns: &[Ident], alias: &s
 }
 
 /// How many values a query gives. `None`: it has a star over a subquery or a function.
-fn width(query: &ast::Query) -> Option<usize> {
+pub(in crate::ddl) fn width(query: &ast::Query) -> Option<usize> {
     match &*query.body {
         SetExpr::Query(inner) => width(inner),
         SetExpr::Values(values) => Some(values.rows.first()?.content.len()),

@@ -2,7 +2,7 @@
 //!
 //! A rule keeps its condition and its actions as text, as a view keeps its query. `upkeep` sees to it that they stay valid.
 
-mod columns;
+pub(super) mod columns;
 mod upkeep;
 
 pub(super) use upkeep::follow;
@@ -89,11 +89,10 @@ async fn change(d: &mut DdlContext<'_>, statement: &RuleStatement) -> Result<&'s
             table.rules.push(rule);
             "CREATE RULE"
         }
-        RuleChange::Amend(Amendment::Comment(_)) if is_view && name == RETURN => {
-            return Err(
-                Error::unsupported("a comment on the rule of a view's query")
-                    .hint("Use COMMENT ON VIEW."),
-            );
+        RuleChange::Amend(Amendment::Comment(comment)) if is_view && name == RETURN => {
+            let mut view = View::clone(&*d.lock_view(oid).await?);
+            view.rule_comment = comment.clone().filter(|it| !it.is_empty());
+            return d.put(Descriptor::View(view)).map(|()| "COMMENT");
         }
         RuleChange::Amend(Amendment::Drop { .. }) if is_view && name == RETURN => {
             let message = format!(
@@ -297,6 +296,7 @@ async fn define_view(d: &mut DdlContext<'_>, table: Table, query: &ast::Query) -
             triggers: Vec::new(),
             rules: table.rules.clone(),
             comment: table.comment.clone(),
+            rule_comment: None,
             column_comments: comments.collect(),
             options: Vec::new(),
         }))?;

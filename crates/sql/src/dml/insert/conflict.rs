@@ -144,6 +144,11 @@ pub(super) fn plan(
     declared: &mut Vec<Option<SqlType>>,
 ) -> Result<Conflict> {
     let table = &target.table;
+    // A dump has a routine before the indexes that it will need when it runs.
+    let for_now = |error: Error| match error.state == SqlState::INVALID_COLUMN_REFERENCE {
+        true if planner.surrounding.is_unchecked => Ok(Vec::new()),
+        _ => Err(error),
+    };
     let arbiters: Vec<Option<usize>> = match &on.conflict_target {
         None => {
             if let ast::OnConflictAction::DoUpdate(_) = on.action {
@@ -169,7 +174,8 @@ pub(super) fn plan(
                 &names[0].value[MARK.len_utf8()..],
                 alias,
                 declared,
-            )?
+            )
+            .or_else(for_now)?
         }
         Some(ast::ConflictTarget::Columns(names)) => {
             let mut positions = BTreeSet::new();
@@ -177,7 +183,7 @@ pub(super) fn plan(
                 let name = ast::ObjectName::from(vec![name.clone()]);
                 positions.insert(target_column(table, &name)?);
             }
-            infer(table, &positions)?
+            infer(table, &positions).or_else(for_now)?
         }
         Some(ast::ConflictTarget::OnConstraint(name)) => {
             let parts = names::object_name(name);

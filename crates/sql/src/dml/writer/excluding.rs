@@ -17,6 +17,7 @@ impl Writer<'_> {
         values: &[Datum],
         key: &Key,
     ) -> Result<()> {
+        excluder.refuse_empty_period(values)?;
         self.lock_group(excluder, values).await?;
         match excluder.is_deferrable() {
             true => self.check_later(prepared, index, key.clone()),

@@ -151,7 +151,10 @@ fn comment_of(ctx: &StatementContext, oid: u32, class: u32) -> Datum {
         PG_NAMESPACE if oid == PG_CATALOG_OID => Some("system catalog schema"),
         PG_NAMESPACE => catalog.schema(oid).and_then(|s| s.comment.as_deref()),
         PG_CONSTRAINT => {
-            let table = deparse::table_of_constraint(catalog, database(ctx), oid);
+            let table = deparse::table_of_constraint(catalog, database(ctx), oid).or_else(|| {
+                let mut triggers = catalog.triggers(database(ctx));
+                catalog.table(triggers.find(|(.., it)| it.oid == oid)?.0)
+            });
             let comments = table
                 .map(|table| &table.part_comments)
                 .or_else(|| Some(&catalog.domain_check(oid)?.0.domain.as_ref()?.check_comments));
@@ -173,7 +176,12 @@ fn comment_of(ctx: &StatementContext, oid: u32, class: u32) -> Datum {
         crate::pg_catalog::rules::PG_REWRITE => catalog
             .rules(database(ctx))
             .find(|(_, it)| it.oid == oid)
-            .and_then(|(_, it)| it.comment.as_deref()),
+            .and_then(|(_, it)| it.comment.as_deref())
+            .or_else(|| {
+                crate::pg_catalog::rules::view_of_rule(ctx, oid)?
+                    .rule_comment
+                    .as_deref()
+            }),
         PG_POLICY => crate::pg_catalog::policies::all(ctx)
             .find(|(_, it)| it.oid == oid)
             .and_then(|(_, it)| it.comment.as_deref()),

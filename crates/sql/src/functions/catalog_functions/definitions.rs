@@ -2,9 +2,9 @@
 
 use super::session::search_path;
 use super::*;
-use crate::ddl::later_columns::without_later_columns;
 use crate::dml::updatable;
 use crate::pg_catalog::extension_names::Qualifier;
+use crate::pg_catalog::rules::view_text;
 use crate::pg_catalog::{expression_text, with_types};
 use types::routine::Event;
 
@@ -218,16 +218,7 @@ fn index_definition(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
 
 fn view_definition(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
     let view = ctx.catalog.stored_query(object_at(ctx, args, 0)?);
-    Ok(match view {
-        Some(view) => {
-            let qualified = Qualifier::new(ctx).and_then(|it| it.view(view));
-            let query = qualified.as_ref().unwrap_or(&view.query);
-            let hiding = without_later_columns(&ctx.catalog, view, query);
-            let query = syntax::readable(hiding.as_ref().unwrap_or(query));
-            text(&with_types(ctx, &format!(" {query};")))
-        }
-        None => Datum::Null,
-    })
+    Ok(view.map_or(Datum::Null, |it| text(&view_text(ctx, it))))
 }
 
 /// `pg_get_serial_sequence(table, column)`: the first is read as SQL, the second as it is.
