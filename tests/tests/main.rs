@@ -6,6 +6,7 @@
 )]
 
 mod actions;
+mod births;
 mod builds;
 mod business;
 mod clusters;

@@ -42,6 +42,7 @@ mod cleared;
 mod damage;
 pub(crate) mod drafting;
 mod driver;
+mod early;
 mod handover;
 mod outcomes;
 mod overlap;
@@ -88,9 +89,6 @@ use types::{Error, Result, SqlState, StoreId, Timestamp};
 /// outlast its way to another region and the next renewal.
 pub(crate) const SPREAD_SUPPORT_MILLIS: u64 = 500;
 
-/// Messages for replicas that are not there yet, kept for one turn: those of a split of a busy store's shards.
-const EARLY_MESSAGES: usize = 256;
-
 /// A follower does not look into the entries that it is sent. So few bytes may be what makes room on a full disk, and take a
 /// little of its reserve if not.
 const FEW_BYTES: usize = 4 << 10;
@@ -129,8 +127,7 @@ pub struct LogWriter {
     /// As of the last turn.
     fitness: Fitness,
     revisions: Revisions,
-    /// Messages for replicas that a split may have brought to life when the next turn begins.
-    early: Vec<(StoreId, Addressed)>,
+    early: early::Early,
     /// Replicas that this store once had.
     former: BTreeMap<ShardId, ReplicaId>,
     registry: Arc<Registry>,
@@ -217,7 +214,7 @@ impl LogWriter {
             connected: BTreeSet::new(),
             fitness: Fitness::Fit,
             revisions: Revisions::new(started.0),
-            early: Vec::new(),
+            early: Default::default(),
             former: BTreeMap::new(),
             registry: with.registry,
             snapshots: with.snapshots,
@@ -285,6 +282,7 @@ impl LogWriter {
         let prepared = provisional::states(shard, &*snapshot)?;
         member.replica.load_prepared(prepared, now);
         self.members.insert(shard, Box::new(member));
+        self.early.release(shard);
         self.ask_for_support(shard);
         self.touched.insert(shard);
         Ok(())
@@ -354,13 +352,11 @@ impl LogWriter {
             outcome.failure = Some(error.into());
             return;
         }
+        let early = self.early.take_due();
         if self.is_awake() {
             self.take_liveness(work.liveness);
-            for (from, early) in std::mem::take(&mut self.early) {
-                self.step(from, early, true);
-            }
-            for (from, message) in work.messages {
-                self.step(from, message, false);
+            for (from, message) in early.into_iter().chain(work.messages) {
+                self.step(from, message);
             }
         }
         self.handle_all(work.requests, outcome);
@@ -427,18 +423,13 @@ impl LogWriter {
         self.support.record = effects.record;
     }
 
-    /// `again`: the message came too early once already.
-    fn step(&mut self, from: StoreId, addressed: Addressed, again: bool) {
+    fn step(&mut self, from: StoreId, addressed: Addressed) {
         let now = self.clock.peek();
         let lead = wire::kind(&addressed.message) == wire::Kind::Lead;
         let (shard, to) = (addressed.shard, ReplicaId(addressed.message.to));
         if lead && self.is_unknown(shard, to) {
             if self.will_be_born(&addressed) {
-                // The entry that splits the shard off may be in this very turn. If not, the message comes again.
-                if !again && self.early.len() < EARLY_MESSAGES {
-                    self.early.push((from, addressed));
-                }
-                return;
+                return self.early.keep(from, addressed);
             }
             // It joins the group; the answer will be that it has nothing yet.
             let (term, leader) = (addressed.message.term, addressed.message.from);

@@ -12,6 +12,8 @@
 //! would be joint for a moment, and the outgoing ones would have to agree to its end: among them the one that has
 //! just gone, and without it perhaps too few.
 //!
+//! A voter loses its vote only once a majority of those that stay has the log. Otherwise the shard would stand still until they have.
+//!
 //! A voter becomes a learner before it leaves. It may be the only one to hear that its change is committed, if the leader crashes just then, and
 //! the others count on its vote until they know. A learner still gives that. The entry that removes it tells a majority of the one before.
 //!
@@ -205,16 +207,19 @@ impl Mover {
             match (seen.membership.voters.contains(&id), replica.learner) {
                 (true, true) => changes.push(Change::AddLearner(id)),
                 (false, false) => {
-                    self.until_caught_up(shard, id, PATIENCE).await?;
+                    self.until_caught_up(shard, vec![id], PATIENCE).await?;
                     changes.push(Change::AddVoter(id));
                 }
                 _ => {}
             }
         }
-        match changes.is_empty() {
-            true => Ok(()),
-            false => self.change(shard, changes, descriptor).await,
+        if changes.is_empty() {
+            return Ok(());
         }
+        let voting = descriptor.replicas.iter().filter(|it| !it.learner);
+        let voting = voting.map(|it| ReplicaId(it.id)).collect();
+        self.until_caught_up(shard, voting, LEASE_PATIENCE).await?;
+        self.change(shard, changes, descriptor).await
     }
 
     async fn try_to_add(&self, shard: ShardId, to: StoreId, from: Option<StoreId>) -> Result<()> {
@@ -299,6 +304,9 @@ impl Mover {
             return Ok(());
         };
         if seen.membership.voters.contains(&id) {
+            let mut staying = seen.membership.voters;
+            staying.retain(|it| *it != id);
+            self.until_caught_up(shard, staying, LEASE_PATIENCE).await?;
             self.change(shard, vec![Change::AddLearner(id)], seen.descriptor)
                 .await?;
             seen = self.inspect(shard).await?;
@@ -364,7 +372,7 @@ impl Mover {
         let seen = self.inspect(shard).await?;
         let replica = seen.descriptor.replica_on(to);
         let replica = replica.ok_or_else(|| not_now(format!("store {to} has no replica")))?;
-        self.until_caught_up(shard, ReplicaId(replica.id), LEASE_PATIENCE)
+        self.until_caught_up(shard, vec![ReplicaId(replica.id)], LEASE_PATIENCE)
             .await
     }
 
@@ -420,7 +428,7 @@ impl Mover {
                 self.clock.sleep(POLL).await;
             }
         });
-        let caught_up = pin!(self.until_caught_up(shard, id, PATIENCE));
+        let caught_up = pin!(self.until_caught_up(shard, vec![id], PATIENCE));
         let caught_up = match select(caught_up, cancelled).await {
             Either::Left((result, _)) => return result,
             Either::Right((_, caught_up)) => caught_up,
@@ -433,10 +441,11 @@ impl Mover {
         Err(not_now(CANCELLED.to_owned()))
     }
 
+    /// Waits until a majority of these replicas has the log.
     async fn until_caught_up(
         &self,
         shard: ShardId,
-        id: ReplicaId,
+        replicas: Vec<ReplicaId>,
         patience: Duration,
     ) -> Result<()> {
         let mut waited = Duration::ZERO;
@@ -451,8 +460,10 @@ impl Mover {
             if now >= mark_until {
                 (mark, mark_until) = (seen.committed, now + CAUGHT_UP_TIME.as_nanos() as u64);
             }
-            let Some(matched) = seen.matched.get(&id).copied() else {
-                return Err(not_now("the new one was removed meanwhile".to_owned()));
+            let mut matched = Vec::from_iter(replicas.iter().map(|id| seen.matched.get(id)));
+            matched.sort_unstable_by(|a, b| b.cmp(a));
+            let Some(&Some(&matched)) = matched.get(replicas.len() / 2) else {
+                return Err(not_now("a replica was removed meanwhile".to_owned()));
             };
             if matched > 0 && matched + CAUGHT_UP_ENTRIES >= mark {
                 return Ok(());

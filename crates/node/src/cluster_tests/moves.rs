@@ -66,6 +66,23 @@ async fn what_was_planned_before_a_change_is_refused_and_a_leader_does_not_leave
     assert_eq!(after.descriptor, seen.descriptor);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_voter_stays_if_the_others_are_no_majority_without_it() {
+    let mut cluster = Cluster::start(3).await;
+    cluster.until_settled().await;
+    let holder = cluster.holder().await;
+    let registry = Arc::clone(&cluster.nodes[holder].store.registry);
+    let mover = Mover::new(registry, real_env().clock, cluster.name(holder));
+    let needed = cluster.name((holder + 1) % 3);
+    cluster.kill((holder + 2) % 3).await;
+
+    let before = mover.inspect(FIRST_SHARD).await.expect("it leads");
+    let removed = mover.remove(FIRST_SHARD, before.descriptor.generation, needed);
+    assert!(removed.await.is_err_and(|refused| is_not_now(&refused)));
+    let after = mover.inspect(FIRST_SHARD).await.expect("it leads");
+    assert_eq!(after.membership, before.membership);
+}
+
 /// Four nodes, of which three have the first shard, and nobody is moving it.
 struct Moving {
     cluster: Cluster,

@@ -303,7 +303,7 @@ impl LogWriter {
 
     /// Whether a turn without work would do something.
     pub(super) fn is_busy(&self) -> bool {
-        !self.touched.is_empty()
+        !self.touched.is_empty() || self.early.has_due()
     }
 }
 

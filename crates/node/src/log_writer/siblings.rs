@@ -201,7 +201,7 @@ impl LogWriter {
         let may_wait = work.is_some();
         let work = work.unwrap_or_default();
         for (from, message) in work.messages {
-            self.step(from, message, false);
+            self.step(from, message);
         }
         self.write_proposals(work.proposals, may_wait, outcome);
     }
