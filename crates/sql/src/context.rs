@@ -2,6 +2,7 @@
 
 pub use crate::cancel::CancelToken;
 use crate::catalog::Catalog;
+use crate::catalog::descriptor::ObjectId;
 use crate::catalog::ids::RowIds;
 use crate::cluster::{ClusterActions, ClusterStatus};
 use crate::dml::ConstraintModes;
@@ -335,6 +336,13 @@ impl StatementParts {
 const STEPS_PER_PAUSE: u32 = 128;
 
 impl SessionContext {
+    /// All keys of these tables and of those below them.
+    pub fn spans_of(&self, tables: impl IntoIterator<Item = ObjectId>) -> Box<[Span]> {
+        let tables = tables.into_iter().filter_map(|oid| self.catalog.table(oid));
+        let all = tables.flat_map(|table| self.catalog.with_descendants(table));
+        crate::table_codec::spans_of_tables(all.map(|table| table.data_id).collect())
+    }
+
     /// To be awaited for each row by loops that may be long: fails once the statement is canceled, and lets others go
     /// first now and then. From the first pause on the statement counts as one that computes.
     pub async fn pace(&self) -> Result<()> {

@@ -546,13 +546,13 @@ impl Instance {
                     {
                         tracing::debug!("rows of dropped tables are tried again: {error}");
                         retries += 1;
-                        position = cleanup::Position::default();
+                        position.forget_rows();
                         clock.sleep(position.pause_after(0, Duration::ZERO)).await;
                     }
                     done => {
                         if let Err(error) = done {
                             tracing::warn!("rows of dropped tables are left for later: {error}");
-                            position = cleanup::Position::default();
+                            position.forget_rows();
                         }
                         let ended =
                             cleanups.compare_exchange(seen, 0, Ordering::AcqRel, Ordering::Acquire);

@@ -26,6 +26,7 @@ mod key_columns;
 mod lock_names;
 mod regional_locks;
 mod regions;
+mod scope;
 
 use crate::catalog::descriptor::{
     Index, IndexColumn, IndexKind, ObjectId, PRIMARY_INDEX_ID, Table,
@@ -40,6 +41,7 @@ use key_columns::{index_column, stored_column};
 pub use lock_names::{Locked, index_of_key, key_values, lock_name, may_read_keys, row_lock_error};
 pub use regional_locks::{LockOut, writer_lock_key};
 pub use regions::Places;
+pub use scope::spans_of_tables;
 use smallvec::{SmallVec, smallvec};
 use std::ops::Bound;
 use std::sync::Arc;

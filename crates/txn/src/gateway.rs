@@ -46,6 +46,8 @@ mod roll_call;
 mod scans;
 mod search;
 mod snapshot;
+#[cfg(test)]
+mod snapshot_tests;
 mod staging;
 #[cfg(test)]
 mod tests;

@@ -9,6 +9,7 @@ mod steps;
 use crate::shard_server::PROMISE;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 use steps::Steps;
 use types::env::Clock;
 use types::{StoreId, Timestamp};
@@ -96,6 +97,12 @@ impl NodeClock {
     /// The connection to a peer is broken.
     pub fn lost(&self, peer: StoreId) {
         self.steps.lost(peer);
+    }
+
+    /// How far another store's timestamps can be ahead of this clock. `None`: it has no bounds.
+    pub(crate) fn max_lead(&self) -> Option<Duration> {
+        // That store may have observed a promise.
+        (self.steps.bound < u64::MAX).then(|| Duration::from_millis(self.steps.bound) + PROMISE)
     }
 
     /// Whether a peer's clock may show this. One that is far ahead must not drag all others with it.

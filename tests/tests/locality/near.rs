@@ -11,6 +11,7 @@ const TABLES: &str = "
     CREATE TABLE stock (region text, item int, count int, PRIMARY KEY (region, item))
         WITH (locality = 'regional by row', region_column = region);
     CREATE TABLE taxes (id int PRIMARY KEY, rate int) WITH (locality = 'regional in us');
+    CREATE TABLE levies (tax int PRIMARY KEY REFERENCES taxes ON DELETE CASCADE) WITH (locality = 'regional in us');
     INSERT INTO users (id, email, phantom_region) VALUES
         ('00000000-0000-0000-0000-000000000001', 'ann', 'us'), ('00000000-0000-0000-0000-000000000002', 'bo', 'asia')";
 
@@ -81,6 +82,8 @@ async fn work_within_a_region_asks_no_other() {
         ("INSERT INTO taxes VALUES (1, 7)", "INSERT 0 1"),
         ("UPDATE taxes SET rate = 8 WHERE id = 1", "UPDATE 1"),
         ("SELECT rate FROM taxes", "8"),
+        ("INSERT INTO levies VALUES (1)", "INSERT 0 1"),
+        ("DELETE FROM taxes WHERE id = 1", "DELETE 1"),
     ];
     expect(&local.map(|(sql, answer)| (sql, answer, "us"))).await;
 }
@@ -105,7 +108,7 @@ async fn what_is_not_near_is_asked_for_everywhere() {
         (
             "INSERT INTO orders (buyer) VALUES (BO)",
             "INSERT 0 1",
-            "asia eu system us",
+            ALL,
         ),
         // A row that moves keeps its keys, so the third region is not asked for them.
         (

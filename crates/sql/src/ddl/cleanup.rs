@@ -15,7 +15,7 @@
 use crate::catalog::store::{dropped_data_id, dropped_span_key, dropped_spans, span_of};
 use crate::cluster::ClusterActions;
 use std::time::Duration;
-use txn::kv::{Key, LockMode, ReadScope, WaitPolicy};
+use txn::kv::{Key, LockMode, ReadScope, Span, WaitPolicy};
 use txn::{Coordinator, Isolation, Transaction};
 use types::{Error, Result, key};
 
@@ -57,6 +57,14 @@ const PLAIN_PAUSE: Duration = Duration::from_secs(5);
 const WAIT: Duration = Duration::from_millis(200);
 
 impl Position {
+    /// After a batch that has failed: none of its rows count as deleted.
+    pub fn forget_rows(&mut self) {
+        *self = Position {
+            mark: self.mark.take(),
+            ..Position::default()
+        };
+    }
+
     /// How long to rest after a batch of so many rows, `since` after the cleaner's begin.
     pub fn pause_after(&self, rows: u32, since: Duration) -> Duration {
         if rows == 0 {
@@ -80,7 +88,7 @@ pub async fn delete_dropped(
     cluster: Option<&dyn ClusterActions>,
 ) -> Result<Option<u32>> {
     let mut txn = coordinator.begin(Isolation::ReadCommitted, false);
-    txn.begin_statement(ReadScope::All).await?;
+    txn.begin_statement(ReadScope::system()).await?;
     let mut found = None;
     for start in (position.mark.take().into_iter()).chain([dropped_spans().start]) {
         let mut marks = dropped_spans();
@@ -106,9 +114,12 @@ pub async fn delete_dropped(
     let policy = WaitPolicy::Wait {
         deadline_nanos: None,
     };
+    // After a failure the other tables come first: this one's shard may have no lease holder for long.
+    position.mark = Some(Span::of_key(&mark).end);
     // One cleaner at a time per span; nobody else writes to a dropped span.
     txn.lock(&mark, LockMode::Update, policy).await?;
     let mut span = span_of(&key::table_prefix(data_id));
+    txn.raise_snapshot(std::slice::from_ref(&span)).await?;
     if position.data_id == data_id
         && let Some(next) = position.next.take()
     {

@@ -9,8 +9,10 @@ use super::routing::Routing;
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{ObjectId, ReferentialAction, Table};
 use crate::query::planner::Planner;
+use crate::table_codec::spans_of_tables;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+use txn::kv::Span;
 use types::routine::Event;
 use types::{Error, Result};
 
@@ -24,6 +26,9 @@ pub struct PreparedSet {
     has_xmin: bool,
     /// The partitioned tables that their foreign keys refer to, with all levels below, and how many partitions each has.
     referenced_levels: BTreeMap<ObjectId, usize>,
+    /// The data ids of these tables, and of those at the other ends of their foreign keys.
+    data_ids: BTreeSet<u32>,
+    spans: OnceLock<Box<[Span]>>,
 }
 
 /// What happens to some rows of a table, as far as it matters to the rows that refer to them.
@@ -102,6 +107,11 @@ impl PreparedSet {
         self.tables.values().map(AsRef::as_ref)
     }
 
+    /// All keys of these tables, and of those that their foreign keys are checked against.
+    pub fn spans(&self) -> &[Span] {
+        (self.spans).get_or_init(|| spans_of_tables(self.data_ids.iter().copied().collect()))
+    }
+
     /// Object ids and versions, for plans to notice changes.
     pub fn versions(&self) -> impl Iterator<Item = (ObjectId, u64)> + '_ {
         self.tables
@@ -135,9 +145,12 @@ impl PreparedSet {
         let prepared = Arc::new(Prepared::new(planner, &table)?);
         self.has_regions |= table.locality.is_some();
         self.tables.insert(table.oid, Arc::clone(&prepared));
+        let children = prepared.incoming.iter().map(|it| it.child.data_id);
+        self.data_ids.extend(children.chain([table.data_id]));
         for outgoing in &prepared.outgoing {
             if !self.referenced_levels.contains_key(&outgoing.parent.oid) {
                 let tree = planner.catalog.partition_tree(&outgoing.parent);
+                self.data_ids.extend(tree.iter().map(|it| it.data_id));
                 let levels = tree.iter().filter(|it| it.partitioning.is_some());
                 (self.referenced_levels).extend(levels.map(|it| (it.oid, it.partitions().count())));
             }

@@ -44,7 +44,8 @@ impl<'a> Writing<'a> {
         let header = Header::decode(&found(locked.await?).ok_or_else(|| object.missing())?)?;
         // At other levels the lock is refused if the snapshot lacks a change of the object.
         if txn.isolation() == Isolation::ReadCommitted {
-            txn.restart_statement().await?;
+            txn.raise_snapshot(&super::spans(Some(object.database)))
+                .await?;
         }
         Ok(Writing {
             header,

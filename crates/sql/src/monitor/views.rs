@@ -12,7 +12,7 @@ use crate::pg_catalog::relations::schema_name;
 use crate::pg_catalog::value::{bool, oid, optional_text, text};
 use crate::statistics::sizes;
 use std::collections::BTreeMap;
-use types::{Datum, Result, Row, SqlType};
+use types::{Datum, Result, Row, SqlState, SqlType};
 
 pub(crate) const SLOW_STATEMENTS: &str = "slow_statements";
 const SLOW_STATEMENTS_OID: u32 = 13_987;
@@ -231,13 +231,22 @@ async fn tables(ctx: &StatementContext, report: &Report) -> Result<Vec<Row>> {
     let view = sizes::view_of(&unknown, &ctx.view).await?;
     let uses = Uses::of(&ctx.catalog, &report.uses);
     let mut out = RowBuilder::new("pg_catalog", "pg_stat_all_tables")?;
+    let mut counts = true;
     for table in &tables {
         let own = uses.table(table.oid);
         let has_index = table.primary_key.is_some() || !table.indexes.is_empty();
         let analysed = analysed.get(&table.data_id);
         let live = match analysed {
             Some(analysed) => Some(analysed.rows as u64),
-            None => sizes::few_rows(table, &view, ctx).await?,
+            None if !counts => None,
+            None => match sizes::few_rows(table, &view, ctx).await {
+                // Each further table without a lease holder would take seconds.
+                Err(error) if error.state == SqlState::CANNOT_CONNECT_NOW => {
+                    counts = false;
+                    None
+                }
+                rows => rows?,
+            },
         };
         let analysed_at = analysed.and_then(|it| it.at_micros);
         out.push(&[

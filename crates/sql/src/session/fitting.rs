@@ -23,7 +23,7 @@ impl Session {
         self.note_definitions(prepared)?;
         let snapshot = self.active_mut()?.txn.read_timestamp()?;
         if prepared.catalog().newest() > snapshot && !self.active_mut()?.has_whole_snapshot() {
-            if self.restart_statement().await? {
+            if self.restart_statement(prepared).await? {
                 return Ok(false);
             }
             let tables = Box::pin(self.with_new_indexes(prepared, snapshot)).await?;

@@ -16,6 +16,7 @@ use crate::query::routine_calls::ProcedureCall;
 use crate::query::{AnalyzedQuery, Planner};
 use crate::response::ResultColumn;
 use crate::routines::PlannedCalls;
+use crate::table_codec::spans_of_tables;
 use crate::table_codec::{Locked, prefix_span, writer_lock_key};
 use sqlparser::ast;
 use std::borrow::Cow;
@@ -165,8 +166,6 @@ impl Prepared {
 
 /// Bytes of the syntax tree and the plans for each word of a statement; measured with lists of values.
 const BYTES_PER_WORD: usize = 1200;
-/// Spans that a snapshot is taken for. Each execution looks for the shards of each.
-const MAX_SPANS: usize = 16;
 /// How often they hold a long constant.
 const TEXT_COPIES: usize = 4;
 
@@ -319,7 +318,7 @@ impl Session {
         prepared.is_by_row = tables.clone().any(|table| table.is_by_row());
         let unpopulated = tables.clone().find(|table| !table.is_populated());
         prepared.unpopulated = unpopulated.map(|table| table.name.as_str().into());
-        let spans = spans_of(tables.map(|table| table.data_id).collect());
+        let spans = spans_of_tables(tables.map(|table| table.data_id).collect());
         prepared.spans = match prepared.calls.shares_snapshot {
             true => [Span {
                 start: key::table_prefix(0).to_vec().into(),
@@ -510,24 +509,6 @@ impl Session {
             false => Ok(Arc::new(plan)),
         }
     }
-}
-
-/// The keys under these data ids. Of many tables, some spans also have what lies between them.
-fn spans_of(mut data_ids: Vec<u32>) -> Box<[Span]> {
-    let span = |data_id: u32| prefix_span(&key::table_prefix(data_id));
-    if data_ids.len() <= MAX_SPANS {
-        return data_ids.into_iter().map(span).collect();
-    }
-    data_ids.sort_unstable();
-    let mut gaps: Vec<u32> = data_ids.windows(2).map(|it| it[1] - it[0]).collect();
-    gaps.sort_unstable();
-    let bridged = gaps[gaps.len() - MAX_SPANS].max(1);
-    let runs = data_ids.chunk_by(|a, b| b - a <= bridged);
-    let joined = |run: &[u32]| Span {
-        start: span(run[0]).start,
-        end: span(run[run.len() - 1]).end,
-    };
-    runs.map(joined).collect()
 }
 
 /// Whether rows with these columns look the same to a client: names and types with their modifiers.

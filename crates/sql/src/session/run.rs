@@ -256,7 +256,7 @@ impl Session {
                 match self.active_mut()?.txn.is_scoped() {
                     // The plan may be another one by now, and its tables, too.
                     true => {
-                        self.restart_statement().await?;
+                        self.restart_statement(&prepared).await?;
                     }
                     false => self.catch_up().await?,
                 }
@@ -370,13 +370,13 @@ impl Session {
                     locked = keys;
                     let tables: Vec<&[u8]> = locked.iter().map(|key| &key[..]).collect();
                     Box::pin(self.lock_again(&tables)).await?;
-                    self.restart_statement().await?;
+                    self.restart_statement(&prepared).await?;
                     continue;
                 }
             }
             if !Arc::ptr_eq(&begun_for, &prepared) && self.active_mut()?.txn.is_scoped() {
                 // Another plan, and perhaps other tables than the snapshot is for.
-                self.restart_statement().await?;
+                self.restart_statement(&prepared).await?;
                 continue;
             }
             if self.fits_snapshot(&prepared).await? {
@@ -572,8 +572,9 @@ impl Session {
 
     /// The same for the statement's next attempt. `false`: earlier statements have used the snapshot, so
     /// it stays.
-    pub(super) async fn restart_statement(&mut self) -> Result<bool> {
-        let restarted = self.active_mut()?.txn.restart_statement().await?;
+    pub(super) async fn restart_statement(&mut self, prepared: &Prepared) -> Result<bool> {
+        let txn = &mut self.active_mut()?.txn;
+        let restarted = txn.raise_snapshot(prepared.spans()).await?;
         self.catch_up().await?;
         Ok(restarted)
     }

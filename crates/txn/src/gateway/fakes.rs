@@ -155,7 +155,7 @@ impl Cluster {
         self.gateway_with(store, Box::new(connect), node)
     }
 
-    fn gateway_with(
+    pub(crate) fn gateway_with(
         self: &Arc<Self>,
         store: u64,
         connect: super::Connect,

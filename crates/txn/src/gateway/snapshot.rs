@@ -13,6 +13,9 @@
 //! So a snapshot is fixed in a shard from the first read on; until then a commit that nothing connects with
 //! the asker may still slip below it, and is then seen as if it had been before.
 //!
+//! A scope is often wider than what is read, so a shard that does not answer must not fail the snapshot. It is waited for until this node's
+//! clock has passed every timestamp that it can have given before the question (decision 73). Only then does the order rest on the bound on clocks.
+//!
 //! For global tables and the catalog, a replica in this region answers in place of a lease holder in another one (`nearby.rs`).
 //!
 //! Each shard is named with the generation in which this node knows it. If a part of its keys went to another
@@ -22,17 +25,22 @@
 use super::asking::{Asked, Shared, Target};
 use crate::kv::{Key, ReadScope};
 use crate::shard_server::{Answer, Failure, ShardServer};
-use futures::future::try_join_all;
+use futures::future::{select, try_join_all};
 use sharding::{Route, Router, ShardId};
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 use types::{MaybeReady, Result, StoreId, Timestamp, key};
 
 /// A refusal does not say which shard it is about. Up to so many are then asked for one by one, and more in lots of so many.
 const LOT_SHARDS: usize = 64;
 /// Lots of one refusal that are asked for at a time. After a restart their shards hold elections, which thousands of searches would delay.
 const LOTS_AT_ONCE: usize = 4;
+
+/// Between two looks at a clock that has not come as far as expected: it was ahead, or was set back.
+const CLOCK_PAUSE: Duration = Duration::from_millis(5);
 
 /// Shards in a scope that need no memory of their own.
 type Few<T> = SmallVec<[T; 4]>;
@@ -43,6 +51,12 @@ impl Shared {
         scope: ReadScope<'_>,
     ) -> MaybeReady<Result<Timestamp>> {
         let (least, is_standing) = self.least_timestamp(scope);
+        let least = match (&least, self.node.max_lead()) {
+            (MaybeReady::Pending(_), Some(lead)) => {
+                MaybeReady::pending(Arc::clone(self).or_by_clock(least, lead))
+            }
+            _ => least,
+        };
         if !is_standing {
             return least;
         }
@@ -51,7 +65,27 @@ impl Shared {
         least.map(move |least| least.map(|_| node.now()))
     }
 
-    /// The same, but standing leases answer with their newest commit, so that the snapshot may be one that a read lease
+    /// What the shards answer, or this node's time once `lead` has passed.
+    async fn or_by_clock(
+        self: Arc<Self>,
+        answer: MaybeReady<Result<Timestamp>>,
+        lead: Duration,
+    ) -> Result<Timestamp> {
+        // One more, for the logical part of a timestamp.
+        let passed = self.node.peek().plus_millis(lead.as_millis() as u64 + 1);
+        let by_clock = pin!(async {
+            self.env.clock.sleep(lead).await;
+            // Only an answer tells whether the catalog has changed.
+            let catalog = self.least_timestamp(ReadScope::Spans(&[])).0.await?;
+            while self.node.peek() < passed {
+                self.env.clock.sleep(CLOCK_PAUSE).await;
+            }
+            Ok(self.node.now().max(catalog))
+        });
+        select(answer, by_clock).await.factor_first().0
+    }
+
+    /// As [`Shared::read_timestamp`], but all shards must answer, and standing leases answer with their newest commit, so that the snapshot may be one that a read lease
     /// vouches for. `true`: only they are asked.
     pub(super) fn least_timestamp(
         self: &Arc<Self>,

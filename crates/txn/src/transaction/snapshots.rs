@@ -1,7 +1,7 @@
 //! A statement's snapshot: how it is chosen, and for which keys.
 
 use super::{ReadTime, Transaction};
-use crate::kv::{Isolation, ReadScope};
+use crate::kv::{Isolation, ReadScope, Span};
 use types::{Error, Result, SqlState, Timestamp};
 
 impl Transaction {
@@ -68,6 +68,25 @@ impl Transaction {
         Ok(true)
     }
 
+    /// The same where only the newest commits of these spans matter. At READ COMMITTED no other shards are asked, and the spans are
+    /// added to the statement's scope.
+    pub async fn raise_snapshot(&mut self, spans: &[Span]) -> Result<bool> {
+        if self.isolation != Isolation::ReadCommitted || self.read_time != ReadTime::Newest {
+            return self.restart_statement().await;
+        }
+        let before = self.read_timestamp()?;
+        self.begin_choice();
+        let taken = self.shared.shards.read_timestamp(ReadScope::Spans(spans));
+        let taken = taken.await.map(|at| at.max(before));
+        self.choose(taken)?;
+        #[cfg(debug_assertions)]
+        {
+            self.scope.retain(|span| !spans.contains(span));
+            self.scope.extend_from_slice(spans);
+        }
+        Ok(true)
+    }
+
     /// The statement's snapshot is for a part of the keys only: see [`Transaction::begin_statement`].
     pub fn is_scoped(&self) -> bool {
         self.scoped
@@ -76,7 +95,7 @@ impl Transaction {
     /// Outside of its scope a snapshot may lack commits that were acknowledged before it.
     #[cfg(debug_assertions)]
     pub(super) fn assert_in_scope(&self, start: &[u8], end: &[u8]) {
-        let is_inside = |span: &crate::kv::Span| &span.start[..] <= start && end <= &span.end[..];
+        let is_inside = |span: &Span| &span.start[..] <= start && end <= &span.end[..];
         let system = types::key::table_prefix(types::key::FIRST_USER_TABLE_ID);
         assert!(
             !self.scoped || start < &system[..] || self.scope.iter().any(is_inside),
@@ -119,6 +138,12 @@ impl Transaction {
         scope: ReadScope<'_>,
         taken: Result<Timestamp>,
     ) -> Result<Timestamp> {
+        let at = self.choose(taken)?;
+        self.note_scope(scope);
+        Ok(at)
+    }
+
+    fn choose(&mut self, taken: Result<Timestamp>) -> Result<Timestamp> {
         let chosen = match &taken {
             Ok(at) => Some(*at),
             Err(_) => self.snapshot,
@@ -127,10 +152,7 @@ impl Transaction {
             (Some(slot), Some(at)) => self.shared.snapshots.choose(slot, at),
             _ => self.leave_snapshot(),
         }
-        if let Ok(at) = taken {
-            self.snapshot = Some(at);
-            self.note_scope(scope);
-        }
+        self.snapshot = chosen;
         taken
     }
 

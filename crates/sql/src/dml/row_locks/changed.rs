@@ -95,14 +95,16 @@ impl Run {
         sources.map(|it| it.identity.key(row)).collect()
     }
 
-    /// Sees all that is committed, but not what other parts of the same statement have written.
+    /// Sees all that is committed in its tables, but not what other parts of the same statement have written.
     async fn now(&self, txn: &mut Transaction) -> Result<StatementContext> {
         let mut ctx = self.ctx.clone();
         if self.later {
             ctx.view.overlay = txn.overlay();
         }
-        ctx.view.at = ctx.view.shards.read_timestamp(ReadScope::All).await?;
         let read = Vec::from_iter(self.query.query.tables.iter().map(|(oid, _)| *oid));
+        let spans = ctx.spans_of(read.iter().copied());
+        let now = ctx.view.shards.read_timestamp(ReadScope::Spans(&spans));
+        ctx.view.at = now.await?.max(ctx.view.at);
         Box::pin(require_same_partitions(&ctx, &read)).await?;
         Ok(ctx)
     }

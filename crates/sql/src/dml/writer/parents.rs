@@ -190,7 +190,7 @@ impl Writer<'_> {
                 self.txn.let_go(&key);
             }
             // It may have got another primary key only, and another row its old one.
-            if !is_gone || !self.txn.restart_statement().await? {
+            if !is_gone || !self.txn.raise_snapshot(self.set.spans()).await? {
                 break;
             }
         }

@@ -37,7 +37,7 @@ pub async fn require_same_partitions(ctx: &StatementContext, tables: &[ObjectId]
 impl Writer<'_> {
     /// Takes a newer snapshot to find rows with. `false`: the transaction must keep its own.
     pub async fn look_again(&mut self) -> Result<bool> {
-        if !self.txn.restart_statement().await? {
+        if !self.txn.raise_snapshot(self.set.spans()).await? {
             return Ok(false);
         }
         let roots = (self.set.tables()).filter(|it| it.routing.is_some());

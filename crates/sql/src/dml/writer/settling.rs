@@ -141,7 +141,7 @@ impl Writer<'_> {
     /// Rows that refer to ours may have been committed while we waited for our lock.
     pub(super) async fn see_newest(&mut self) -> Result<()> {
         if self.txn.isolation() == Isolation::ReadCommitted {
-            self.txn.restart_statement().await?;
+            self.txn.raise_snapshot(self.set.spans()).await?;
         }
         Ok(())
     }
