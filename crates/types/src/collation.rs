@@ -3,8 +3,11 @@
 //! A collation is a part of a type ([`crate::packed::collated`]). It is made once in a process and stays, so that types and values
 //! point to it. Its *written* form says all that decides its order: who reads a descriptor or a value needs no catalog.
 
+mod ascii;
+
 use crate::packed::Kind;
 use crate::{Error, Result, SqlState};
+use ascii::AsciiTable;
 use icu_collator::options::{AlternateHandling, CaseLevel, CollatorOptions, MaxVariable, Strength};
 use icu_collator::{Collator, CollatorBorrowed};
 use icu_locale_core::Locale;
@@ -15,7 +18,7 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 
 /// Stands for the library's algorithm and data, on which stored keys depend: see decision 35.
 pub const VERSION: &str = "1";
-/// Collations in a process from which on no more can be defined. Each takes a kilobyte or two until the process ends.
+/// Collations in a process from which on no more can be defined. Each takes two or three kilobytes until the process ends.
 const MAX_COLLATIONS: usize = 1 << 16;
 /// The longest name of a locale, in bytes; ICU's own bound is 157.
 const MAX_LOCALE_BYTES: usize = 157;
@@ -35,6 +38,7 @@ pub struct Collation {
     written: String,
     /// `None`: the order of bytes.
     collator: Option<CollatorBorrowed<'static>>,
+    ascii: OnceLock<Option<AsciiTable>>,
     pub(crate) kinds: OnceLock<[Kind; 4]>,
 }
 
@@ -51,6 +55,7 @@ impl Collation {
             is_deterministic,
             collator: (locale != "C").then(|| collator(locale)).transpose()?,
             written: written.clone(),
+            ascii: OnceLock::new(),
             kinds: OnceLock::new(),
         }));
         known.insert(written, made);
@@ -102,6 +107,9 @@ impl Collation {
 
     /// Of texts in UTF-8.
     pub fn compare(&self, a: &[u8], b: &[u8]) -> Ordering {
+        if let Some(order) = self.ascii().and_then(|table| table.compare(a, b)) {
+            return order;
+        }
         match &self.collator {
             Some(collator) if a != b => match collator.compare_utf8(a, b) {
                 Ordering::Equal if self.is_deterministic => a.cmp(b),
@@ -111,17 +119,30 @@ impl Collation {
         }
     }
 
-    /// Bytes that compare as texts do: the sort key, and if that leaves ties to be broken, a zero and the text.
-    pub(crate) fn key(&self, text: &[u8]) -> Vec<u8> {
-        let mut key = Vec::with_capacity(3 * text.len() + 8);
-        if let Some(collator) = &self.collator {
-            let Ok(_) = collator.write_sort_key_utf8_to(text, &mut key);
+    /// The first bytes of a text's sort key. Where those of two texts differ, they tell their order.
+    pub fn abbreviated(&self, text: &[u8]) -> u64 {
+        let mut key = Vec::new();
+        self.write_key(text, &mut key);
+        u64::from_be_bytes(std::array::from_fn(|at| key.get(at).copied().unwrap_or(0)))
+    }
+
+    /// Appends bytes that compare as texts do: the sort key, and if that leaves ties to be broken, a zero and the text.
+    pub(crate) fn write_key(&self, text: &[u8], key: &mut Vec<u8>) {
+        key.reserve(3 * text.len() + 8);
+        if let Some(collator) = &self.collator
+            && !self.ascii().is_some_and(|table| table.write_key(text, key))
+        {
+            let Ok(()) = collator.write_sort_key_utf8_to(text, key);
         }
         if self.is_deterministic {
             key.push(0);
             key.extend_from_slice(text);
         }
-        key
+    }
+
+    fn ascii(&self) -> Option<&AsciiTable> {
+        let make = || AsciiTable::of(self.collator.as_ref()?);
+        self.ascii.get_or_init(make).as_ref()
     }
 }
 
@@ -272,6 +293,18 @@ mod tests {
             }
         }
         assert_eq!((VERSION, digest), ("1", 12_198_783_639_298_290_778));
+    }
+
+    #[test]
+    fn ascii_has_a_table_where_each_character_stands_alone() {
+        let has_table = |locale| {
+            Collation::of(1, locale, true)
+                .expect(locale)
+                .ascii()
+                .is_some()
+        };
+        assert_eq!(["en-US", "tr", "und-u-ks-level2"].map(has_table), [true; 3]);
+        assert_eq!(["cs", "nb", "en-u-kn"].map(has_table), [false; 3]);
     }
 
     #[test]

@@ -48,6 +48,17 @@ pub fn packed_bytes(bytes: &[u8]) -> Option<&[u8]> {
     }
 }
 
+/// Of a `text` or `varchar` with a collation that [`encode`] wrote. The text ends the value.
+pub fn collated_text(bytes: &[u8]) -> Option<(&'static Collation, &[u8])> {
+    let [COLLATED, high, low, rest @ ..] = bytes else {
+        return None;
+    };
+    let mut rest = rest;
+    let collation = Collation::read(take_text(&mut rest).ok()?).ok()?;
+    collated::is_compared_whole(u16::from_be_bytes([*high, *low]).into(), rest)
+        .then_some((collation, rest))
+}
+
 /// Reads what [`encode`] wrote.
 pub fn decode(bytes: &[u8]) -> Result<Datum> {
     match bytes {

@@ -186,6 +186,19 @@ pub fn encode(out: &mut Vec<u8>, datum: &Datum, descending: bool, nulls_first: b
     }
 }
 
+/// As [`encode`] of a text with a collation, ascending. `scratch` spares many calls their allocations.
+pub fn encode_collated(
+    out: &mut Vec<u8>,
+    collation: &crate::collation::Collation,
+    text: &[u8],
+    scratch: &mut Vec<u8>,
+) {
+    scratch.clear();
+    collation.write_key(text, scratch);
+    out.push(VALUE);
+    encode_bytes(out, scratch);
+}
+
 /// Takes one column of type `sql_type` off the front of `bytes`.
 pub fn decode(bytes: &mut &[u8], sql_type: &SqlType, descending: bool) -> Result<Datum> {
     let mut reader = Reader {
@@ -276,18 +289,13 @@ fn encode_value(out: &mut Vec<u8>, datum: &Datum) {
 }
 
 fn encode_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
-    if bytes.iter().all(|b| *b > ESCAPE) {
-        out.extend_from_slice(bytes);
-    } else {
-        for &byte in bytes {
-            if byte <= ESCAPE {
-                out.push(ESCAPE);
-                out.push(byte + 1);
-            } else {
-                out.push(byte);
-            }
-        }
+    let mut rest = bytes;
+    while let Some(at) = rest.iter().position(|byte| *byte <= ESCAPE) {
+        out.extend_from_slice(&rest[..at]);
+        out.extend([ESCAPE, rest[at] + 1]);
+        rest = &rest[at + 1..];
     }
+    out.extend_from_slice(rest);
     out.push(TEXT_END);
 }
 

@@ -70,6 +70,11 @@ impl TextOrder {
         ordered.unwrap_or_else(|| sql_type.clone())
     }
 
+    /// The collation by which values of a type are sorted in this order.
+    pub fn collation_of(self, sql_type: &SqlType) -> Option<&'static Collation> {
+        self.0.or(sql_type.collation())
+    }
+
     /// Of two plain values of a type.
     #[inline]
     pub fn compare(self, a: &Datum, b: &Datum, sql_type: &SqlType) -> Ordering {

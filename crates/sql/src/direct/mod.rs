@@ -35,7 +35,7 @@ pub mod rivals;
 pub mod scalar;
 mod scalar_compile;
 mod scalar_eval;
-mod sets;
+pub(crate) mod sets;
 mod steps;
 
 #[cfg(test)]

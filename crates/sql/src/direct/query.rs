@@ -4,12 +4,14 @@ use super::access::{AccessPath, OrderColumn};
 use super::cursor::Reader;
 use super::locking::Locking;
 use super::scalar::{LARGE_VALUE_BYTES, Scalar, is_large};
+use super::sets::ROWS_BEFORE_FOLDING;
 use super::steps::{Step, limits, project};
 use crate::context::{ReadView, StatementContext};
 use crate::dml::MAX_RESTARTS;
 use crate::query::planner::LockWait;
 use crate::table_codec::{Access, TableCodec};
 use crate::waiting::settled;
+use std::borrow::Cow;
 use txn::Transaction;
 use txn::kv::{LockMode, Value};
 use types::{Datum, Result, Row};
@@ -145,11 +147,12 @@ impl DirectQuery {
                 // A row that has gone may only have got another primary key: the newest snapshot tells.
                 let is_alone = ctx.parts.as_ref().is_none_or(|it| it.has_one_reader);
                 let again = is_gone && is_alone && !self.waits && restarts.next().is_some();
-                if !again || !transaction.restart_statement().await? {
+                let family = self.pruning().map(|it| it.family.table.oid);
+                let table = family.unwrap_or(path.codec.table().oid);
+                if !again || !transaction.raise_snapshot(&ctx.spans_of([table])).await? {
                     return Ok(Some(rows));
                 }
-                if let Some(pruning) = self.pruning() {
-                    let table = pruning.family.table.oid;
+                if family.is_some() {
                     Box::pin(crate::dml::writer::require_same_partitions(ctx, &[table])).await?;
                 }
             }
@@ -216,6 +219,7 @@ impl DirectQuery {
         let mut cursor = path.open(params, ctx, exact)?;
         let mut rows = Vec::new();
         let mut memory = ctx.large_values.kept_rows();
+        let mut steps = Cow::Borrowed(&self.steps[..self.streaming]);
         while enough.is_none_or(|enough| rows.len() < enough) {
             let Some((_, value)) = cursor.next(reader).await? else {
                 break;
@@ -225,7 +229,9 @@ impl DirectQuery {
             }
             let row = match self.waits {
                 true => Box::pin(settled(ctx, |ctx| self.row(&value, path, ctx, params))).await?,
-                false => self.row(&value, path, ctx, params)?,
+                false => {
+                    self.through(&steps, &value, path.residual.as_ref(), ctx, params, false)?
+                }
             };
             if let Some(row) = row {
                 memory.add(std::slice::from_ref(&row))?;
@@ -233,6 +239,9 @@ impl DirectQuery {
                     return Ok(None);
                 }
                 rows.push(row);
+                if rows.len() == ROWS_BEFORE_FOLDING as usize && self.repeatable {
+                    fold_lists(&mut steps, params, ctx);
+                }
             }
             if cursor.rows_read() % 256 == 0 {
                 ctx.pause().await?;
@@ -289,6 +298,19 @@ impl DirectQuery {
         params: &[Datum],
         before_lock: bool,
     ) -> Result<Option<Row>> {
+        let steps = &self.steps[..self.streaming];
+        self.through(steps, value, residual, ctx, params, before_lock)
+    }
+
+    fn through(
+        &self,
+        steps: &[Step],
+        value: &Value,
+        residual: Option<&Scalar>,
+        ctx: &StatementContext,
+        params: &[Datum],
+        before_lock: bool,
+    ) -> Result<Option<Row>> {
         let Source::Table { path, wanted } = &self.source else {
             return Ok(None);
         };
@@ -301,7 +323,7 @@ impl DirectQuery {
         {
             return Ok(None);
         }
-        for step in &self.steps[..self.streaming] {
+        for step in steps {
             match step {
                 Step::Filter(condition) if !condition.holds(&row, params, ctx)? => {
                     return Ok(None);
@@ -336,6 +358,21 @@ impl DirectQuery {
             step.apply(&mut rows, params, ctx)?;
         }
         Ok(rows)
+    }
+}
+
+/// Computes the constant parts of select lists, where that pays.
+fn fold_lists(steps: &mut Cow<'_, [Step]>, params: &[Datum], ctx: &StatementContext) {
+    for at in 0..steps.len() {
+        if let Step::Project(items) = &steps[at]
+            && items.iter().any(|it| it.has_costly_constant(params))
+        {
+            let items = items
+                .iter()
+                .map(|it| it.with_constants(params, ctx))
+                .collect();
+            steps.to_mut()[at] = Step::Project(items);
+        }
     }
 }
 

@@ -19,8 +19,9 @@ use smallvec::{SmallVec, smallvec};
 use std::borrow::Cow;
 use types::Datum;
 
-/// An OR of up to so many alternatives is taken apart.
-pub const MAX_ALTERNATIVES: usize = 8;
+/// An OR of up to so many alternatives is always taken apart, and one of more than the most never.
+pub const FEW_ALTERNATIVES: usize = 8;
+const MAX_ALTERNATIVES: usize = 200;
 /// A rival is taken only if it has this share of the rows at most: estimates are rough.
 const CLEARLY_FEWER: f64 = 0.5;
 /// Of a table's rows, those that a partial index is taken to have.
@@ -43,6 +44,11 @@ pub struct Chosen<'p> {
     pub paths: Paths<'p>,
     /// Of a path that was chosen because it is likely to end early: the rows after which it is given up for the paths to all.
     pub patience: Option<usize>,
+}
+
+/// The longest OR that is taken apart to spare so many rows. Each alternative excludes all before it, so the work grows by the square.
+pub fn most_alternatives(rows: f64) -> usize {
+    ((rows.sqrt() / 2.0) as usize).clamp(FEW_ALTERNATIVES, MAX_ALTERNATIVES)
 }
 
 /// One execution's search for rivals.
@@ -134,7 +140,7 @@ impl AccessPath {
             ctx,
             assumed,
         }) {
-            Some(search) => all.extend(search.rivals(wanted.order, &share)),
+            Some(search) => all.extend(search.rivals(wanted.order, statistics.rows, &share)),
             None => all.extend(self.others.iter().map(|it| smallvec![Cow::Borrowed(it)])),
         }
         let shares: Vec<f64> = all
@@ -177,6 +183,7 @@ impl Search<'_> {
     fn rivals<'p>(
         mut self,
         order: &[OrderColumn],
+        table_rows: f64,
         share: &dyn Fn(&AccessPath) -> f64,
     ) -> Vec<Paths<'p>> {
         let condition = self
@@ -187,12 +194,17 @@ impl Search<'_> {
         let Some(terms) = self.judge.condition(condition) else {
             return vec![Paths::new()];
         };
-        let single = self
-            .paths(&terms, order)
-            .into_iter()
-            .map(|it| smallvec![Cow::Owned(it)]);
+        let single = self.paths(&terms, order);
+        let most = |paths: &[AccessPath]| {
+            most_alternatives(table_rows * paths.iter().map(share).fold(1.0, f64::min))
+        };
+        let mut ors = (0..terms.len())
+            .filter(|at| matches!(&terms[*at], Scalar::Or(list) if list.len() <= most(&single)));
+        let apart = ors.find_map(|at| self.by_alternatives(&terms, at, share));
         single
-            .chain((0..terms.len()).find_map(|at| self.by_alternatives(&terms, at, share)))
+            .into_iter()
+            .map(|it| smallvec![Cow::Owned(it)])
+            .chain(apart)
             .collect()
     }
 
@@ -206,7 +218,7 @@ impl Search<'_> {
         let Scalar::Or(alternatives) = &terms[at] else {
             return None;
         };
-        if alternatives.len() > MAX_ALTERNATIVES || terms.iter().any(Scalar::is_volatile) {
+        if terms.iter().any(Scalar::is_volatile) {
             return None;
         }
         let mut before = terms[..at].to_vec();

@@ -185,6 +185,7 @@ impl Scalar {
             strict: true,
             evaluate,
             kernel: None,
+            formula: None,
             callee: None,
         };
         Scalar::Call {

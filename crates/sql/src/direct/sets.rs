@@ -12,6 +12,8 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 use types::{Datum, Result};
 
+/// After so many rows it pays to compute the constant parts of expressions, and to make sets of lists.
+pub(crate) const ROWS_BEFORE_FOLDING: u32 = 8;
 /// Shorter lists are compared value by value, which is quicker than making a set.
 const LEAST_VALUES: usize = 8;
 
@@ -84,20 +86,27 @@ impl Scalar {
         self.any(&mut |part| part.is_constant_call(params) && part.any(&mut is_long))
     }
 
-    /// The expression for one execution. A part that fails stays as it is: no row may come to it.
+    /// The expression for one execution.
     pub(crate) fn with_constants(&self, params: &[Datum], ctx: &StatementContext) -> Scalar {
         let mut folded = self.clone();
         // One part may change a setting that another reads.
-        if self.is_volatile() {
-            return folded;
+        if !self.is_volatile() {
+            folded.fold(&|part| part.is_constant_call(params), params, ctx);
         }
-        folded.rewrite(&mut |part| {
-            let value = part
-                .is_constant_call(params)
-                .then(|| part.eval(&[], params, ctx));
+        folded
+    }
+
+    /// Puts values in the place of the outermost parts that are constant. One that fails stays as it is: no row may come to it.
+    pub(crate) fn fold(
+        &mut self,
+        is_constant: &dyn Fn(&Scalar) -> bool,
+        params: &[Datum],
+        ctx: &StatementContext,
+    ) {
+        self.rewrite(&mut |part| {
+            let value = is_constant(part).then(|| part.eval(&[], params, ctx));
             value?.ok().map(Scalar::Constant)
         });
-        folded
     }
 
     fn is_constant_call(&self, params: &[Datum]) -> bool {

@@ -33,6 +33,7 @@ use types::routine::Event;
 use types::{Error, Result, SqlState, SqlType};
 
 /// What a column is set to.
+#[derive(Clone)]
 enum SetValue {
     Default,
     /// From the row's own columns.

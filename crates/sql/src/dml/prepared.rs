@@ -58,6 +58,24 @@ impl Assigned {
         self.eval(row, params, ctx)
     }
 
+    /// Computes its constant parts for one execution, unless they may read settings: a trigger can change those between rows.
+    pub fn fold(&mut self, params: &[Datum], ctx: &StatementContext) {
+        let may_read_settings = self.scalar.any(&mut |part| match part {
+            Scalar::Call { function, .. } => {
+                function.name == "current_setting"
+                    || function.callee.is_some()
+                        && function.volatility != crate::functions::Volatility::Immutable
+            }
+            _ => false,
+        });
+        if !(self.waits
+            || may_read_settings
+            || self.may_take_long && self.scalar.makes_large_value(params))
+        {
+            self.scalar = self.scalar.with_constants(params, ctx);
+        }
+    }
+
     /// The value that a row will get, if it is harmless and cheap to compute it twice.
     pub fn foreseen(
         &self,

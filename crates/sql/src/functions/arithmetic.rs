@@ -58,6 +58,7 @@ pub(super) fn strict(
         strict: true,
         evaluate,
         kernel: None,
+        formula: None,
         callee: None,
     }
 }

@@ -149,6 +149,7 @@ fn parse(signature: &'static str) -> Option<ScalarFunction> {
         strict: true,
         evaluate: |_, _| Ok(Datum::Null),
         kernel: None,
+        formula: None,
         callee: None,
     })
 }

@@ -105,6 +105,8 @@ pub struct ScalarFunction {
     pub strict: bool,
     pub evaluate: Evaluate,
     pub kernel: Option<Kernel>,
+    /// An expression over the arguments, which takes the place of `evaluate`.
+    pub formula: Option<Arc<crate::query::formulas::Formula>>,
     /// A user's routine, which takes the place of `evaluate`.
     pub callee: Option<std::sync::Arc<crate::routines::Callee>>,
 }
@@ -114,6 +116,9 @@ impl ScalarFunction {
     pub fn call(&self, ctx: &StatementContext, arguments: &[Datum]) -> Result<Datum> {
         if let Some(callee) = &self.callee {
             return callee.evaluate(ctx, arguments);
+        }
+        if let Some(formula) = &self.formula {
+            return formula.body.eval(arguments, &[], ctx);
         }
         // Executors look at the token only every so many rows.
         if arguments.iter().any(crate::direct::scalar::is_large) {
@@ -139,6 +144,9 @@ impl ScalarFunction {
 
     /// Tells it from other functions in a plan.
     pub fn label(&self) -> &str {
+        if let Some(formula) = &self.formula {
+            return &formula.label;
+        }
         self.callee
             .as_ref()
             .map_or(self.name, |callee| &callee.label)

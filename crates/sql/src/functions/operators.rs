@@ -77,6 +77,7 @@ fn polymorphic(
         strict,
         evaluate,
         kernel: None,
+        formula: None,
         callee: None,
     });
 }

@@ -3,13 +3,10 @@
 use super::binder::{Binder, constant, literal};
 use super::coerce::common_type;
 use super::expressions::Site;
-use super::functions::FunctionUdf;
 use super::scope::Typed;
-use crate::functions::{ScalarFunction, Volatility, signature};
 use datafusion::logical_expr::expr::Case;
-use datafusion::logical_expr::{Expr, Operator};
+use datafusion::logical_expr::{Expr, Operator, lit};
 use sqlparser::ast;
-use std::sync::Arc;
 use types::{Datum, Result, SqlType};
 
 impl Binder<'_> {
@@ -24,18 +21,23 @@ impl Binder<'_> {
             .map(|o| self.expr(o, site))
             .transpose()?
             .map(super::in_order::for_copies);
-        let mut tests = Vec::new();
-        let mut results = Vec::new();
+        let large = operand.as_ref().filter(|it| super::formulas::is_large(it));
+        let (mut tests, mut values, mut results) = (Vec::new(), Vec::new(), Vec::new());
         for when in conditions {
-            let test = match &operand {
+            match &operand {
+                Some(_) if large.is_some() => values.push(self.expr(&when.condition, site)?),
                 Some(operand) => {
                     let value = self.expr(&when.condition, site)?;
-                    self.compare(operand.clone(), Operator::Eq, value)?.expr
+                    tests.push(self.compare(operand.clone(), Operator::Eq, value)?.expr);
                 }
-                None => self.condition(&when.condition, site, "CASE/WHEN")?,
-            };
-            tests.push(test);
+                None => tests.push(self.condition(&when.condition, site, "CASE/WHEN")?),
+            }
             results.push(self.expr(&when.result, site)?);
+        }
+        let mut taken = None;
+        if let Some(operand) = large {
+            tests.extend((0_i32..).take(values.len()).map(lit));
+            taken = Some(self.first_equal(operand.clone(), values)?.expr);
         }
         let otherwise = otherwise.map(|o| self.expr(o, site)).transpose()?;
         // PostgreSQL lets the ELSE branch speak first.
@@ -59,12 +61,37 @@ impl Binder<'_> {
             .chain(&otherwise);
         let may_fail = guarded.filter(|part| !super::barrier::is_harmless(part));
         let guards = may_fail.count() > 0 && common == types::SqlType::Bool;
-        let operand = guards.then(|| Box::new(datafusion::logical_expr::lit(true)));
+        let operand = taken.or(guards.then(|| lit(true))).map(Box::new);
         let expr = Expr::Case(Case::new(operand, branches, otherwise));
         Ok(Typed::new(
             super::casts::one_of_several(expr, &common),
             common,
         ))
+    }
+
+    /// The number of the first value that equals the operand.
+    fn first_equal(&mut self, operand: Typed, mut values: Vec<Typed>) -> Result<Typed> {
+        let build = |binder: &mut Self, mut values: Vec<Typed>| {
+            let (operand, mut branches) = (values.remove(0), Vec::new());
+            for (number, value) in (0_i32..).zip(values) {
+                let test = binder.compare(operand.clone(), Operator::Eq, value)?.expr;
+                branches.push((Box::new(test), Box::new(lit(number))));
+            }
+            Ok(Typed::new(
+                Expr::Case(Case::new(None, branches, None)),
+                SqlType::Int4,
+            ))
+        };
+        values.insert(0, operand);
+        if values
+            .iter()
+            .skip(2)
+            .all(|it| super::barrier::is_harmless(&it.expr))
+        {
+            return self.repeating("case", values, 1, &build);
+        }
+        super::subexpressions::check_repeatable(&values[0].expr)?;
+        build(self, values)
     }
 
     pub fn coalesce(&mut self, mut arguments: Vec<Typed>, name: &str) -> Result<Vec<Typed>> {
@@ -89,19 +116,4 @@ impl Binder<'_> {
         }
         Ok(super::casts::cast_expr(item.expr, &item.ty, to, false))
     }
-}
-
-/// COALESCE of a subquery's value and a constant, as a call. A CASE would have the subquery twice, and DataFusion would copy its value
-/// into every row.
-pub(super) fn or_constant(value: Expr, constant: Expr, ty: SqlType) -> Typed {
-    let function = ScalarFunction {
-        strict: false,
-        evaluate: |_, arguments| Ok(arguments[usize::from(arguments[0].is_null())].clone()),
-        ..signature(
-            "coalesce(anyelement, anyelement) anyelement",
-            Volatility::Immutable,
-        )
-    };
-    let call = FunctionUdf::new(Arc::new(function), vec![ty.clone(); 2], ty.clone());
-    Typed::new(call.call(vec![value, constant]), ty)
 }

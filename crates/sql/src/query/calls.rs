@@ -237,53 +237,10 @@ impl Binder<'_> {
             "coalesce" if !arguments.is_empty() => {
                 let bound = self.coalesce(arguments, "COALESCE")?;
                 let ty = bound[0].ty.clone();
-                let is_query = |it: &Expr| Ok(matches!(it, Expr::ScalarSubquery(_)));
-                if let [value, last] = &bound[..]
-                    && matches!(last.expr, Expr::Literal(..))
-                    && value.expr.exists(is_query).unwrap_or(false)
-                {
-                    return Ok(super::branches::or_constant(
-                        value.expr.clone(),
-                        last.expr.clone(),
-                        ty,
-                    ));
-                }
-                let mut bound = bound.into_iter();
-                let last = bound.next_back().map(|b| b.expr);
-                let branches: Vec<Expr> =
-                    bound.map(|b| super::in_order::for_copies(b).expr).collect();
-                if branches.is_empty() {
-                    return match last {
-                        Some(only) => Ok(Typed::new(only, ty)),
-                        None => Err(Error::internal("COALESCE of nothing")),
-                    };
-                }
-                let whens = branches
-                    .into_iter()
-                    .map(|b| (Box::new(Expr::IsNotNull(Box::new(b.clone()))), Box::new(b)))
-                    .collect();
-                let case =
-                    datafusion::logical_expr::expr::Case::new(None, whens, last.map(Box::new));
-                Ok(Typed::new(
-                    super::casts::one_of_several(Expr::Case(case), &ty),
-                    ty,
-                ))
+                Ok(Typed::new(super::formulas::first_not_null(bound, &ty)?, ty))
             }
             "nullif" if arguments.len() == 2 => {
-                let [left, right]: [Typed; 2] = arguments
-                    .try_into()
-                    .map_err(|_| Error::internal("NULLIF without two arguments"))?;
-                let left = super::in_order::for_copies(self.settle(left)?);
-                let ty = nullif_type(&left.ty, &right.ty);
-                let left = self.coerce(left, &ty, false)?;
-                let equal = self.compare(left.clone(), Operator::Eq, right)?;
-                let null = Expr::Literal(crate::arrow_bridge::null_scalar(&left.ty), None);
-                let case = datafusion::logical_expr::expr::Case::new(
-                    None,
-                    vec![(Box::new(equal.expr), Box::new(null))],
-                    Some(Box::new(left.expr)),
-                );
-                Ok(Typed::new(Expr::Case(case), left.ty))
+                self.repeating("nullif", arguments, 1, &Self::null_if)
             }
             "greatest" | "least" if !arguments.is_empty() => {
                 let greatest = name == "greatest";
@@ -313,6 +270,23 @@ impl Binder<'_> {
             }
             _ => self.call(name, arguments),
         }
+    }
+
+    fn null_if(&mut self, arguments: Vec<Typed>) -> Result<Typed> {
+        let [left, right]: [Typed; 2] = arguments
+            .try_into()
+            .map_err(|_| Error::internal("NULLIF without two arguments"))?;
+        let left = super::in_order::for_copies(self.settle(left)?);
+        let ty = nullif_type(&left.ty, &right.ty);
+        let left = self.coerce(left, &ty, false)?;
+        let equal = self.compare(left.clone(), Operator::Eq, right)?;
+        let null = Expr::Literal(crate::arrow_bridge::null_scalar(&left.ty), None);
+        let case = datafusion::logical_expr::expr::Case::new(
+            None,
+            vec![(Box::new(equal.expr), Box::new(null))],
+            Some(Box::new(left.expr)),
+        );
+        Ok(Typed::new(Expr::Case(case), left.ty))
     }
 
     /// `enum_range(anyenum)` and its like, which ask for the type of their arguments.
@@ -521,7 +495,11 @@ impl Binder<'_> {
         )));
         let rows = super::array_forms::collected(Expr::ScalarSubquery(subquery), &ty);
         let empty = super::binder::literal(&empty, &ty)?;
-        Ok(super::branches::or_constant(rows, empty, ty))
+        let values = [rows, empty].map(|it| Typed::new(it, ty.clone()));
+        Ok(Typed::new(
+            super::formulas::first_not_null(values.into(), &ty)?,
+            ty,
+        ))
     }
 }
 

@@ -145,6 +145,7 @@ fn at_scale() -> ScalarFunction {
             _ => Err(Error::internal("at_scale of something else")),
         },
         kernel: None,
+        formula: None,
         callee: None,
     }
 }

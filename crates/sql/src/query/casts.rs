@@ -13,7 +13,9 @@ use crate::arrow_bridge::{
     array_from_datums, arrow_type, datum_at, field, scalar_value, sql_type_of_arrow,
 };
 use crate::context::{ExprSettings, StatementContext};
-use datafusion::arrow::array::{ArrayRef, AsArray, StringArray, TimestampMicrosecondArray};
+use datafusion::arrow::array::{
+    ArrayRef, AsArray, LargeBinaryBuilder, StringArray, TimestampMicrosecondArray,
+};
 use datafusion::arrow::datatypes::{DataType, Date32Type, FieldRef};
 use datafusion::common::Result as DfResult;
 use datafusion::logical_expr::expr::Cast;
@@ -25,6 +27,7 @@ use datafusion::logical_expr::{
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use types::packed::regconfig::REGCONFIG;
+use types::packed::{Kind, Packed};
 use types::text::FormatContext;
 use types::{Datum, Result, SqlType};
 
@@ -258,11 +261,38 @@ impl CastUdf {
         if let Some(rules) = &self.rules {
             return rules.check(value, context).map(|()| value.clone());
         }
+        if let (Datum::Text(text), Some(kind)) = (value, self.collated_kind()) {
+            return Ok(collated(kind, text));
+        }
         let format = format_context(&context.settings);
         cast_datum(value, &self.from, &self.to, self.explicit, &format, context)
     }
 
+    /// If it only gives a `text` or `varchar` a collation: the kind of its results.
+    fn collated_kind(&self) -> Option<&'static Kind> {
+        match (&self.from, &self.to) {
+            (SqlType::Text | SqlType::Varchar(_), SqlType::Packed(own))
+                if own.modifier.is_none() =>
+            {
+                self.to.collation().map(|_| own.kind())
+            }
+            _ => None,
+        }
+    }
+
     fn fast(&self, array: &ArrayRef) -> Option<ArrayRef> {
+        if let Some(kind) = self.collated_kind() {
+            let mut value = Vec::new();
+            types::described::encode(&collated(kind, ""), &mut value).ok()?;
+            let header = value.len();
+            let mut values = LargeBinaryBuilder::new();
+            for text in array.as_string_opt::<i32>()? {
+                value.truncate(header);
+                value.extend_from_slice(text.unwrap_or_default().as_bytes());
+                values.append_option(text.map(|_| &value));
+            }
+            return Some(Arc::new(values.finish()));
+        }
         match (&self.from, &self.to) {
             (SqlType::Date, SqlType::Timestamp(_)) => {
                 let days = array.as_primitive::<Date32Type>();
@@ -288,6 +318,13 @@ impl CastUdf {
             _ => None,
         }
     }
+}
+
+fn collated(kind: &'static Kind, text: &str) -> Datum {
+    Datum::Packed(Packed {
+        kind,
+        bytes: text.as_bytes().into(),
+    })
 }
 
 impl ScalarUDFImpl for CastUdf {

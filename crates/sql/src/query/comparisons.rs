@@ -121,6 +121,7 @@ pub(super) fn function(
         strict,
         evaluate,
         kernel: None,
+        formula: None,
         callee: None,
     }
 }

@@ -287,8 +287,13 @@ fn sort_keys(order: Vec<Sort>, schema: &DFSchema) -> Result<Vec<Sort>> {
         .collect()
 }
 
-/// An expression whose comparisons are made by keys.
+/// An expression whose comparisons are made by keys, but for those that move into a formula.
 fn compared(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+    let lazy = expr.transform_down(|expr| super::formulas::lazily(expr, schema))?;
+    lazy.transform_data(|expr| by_keys(expr, schema))
+}
+
+fn by_keys(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     expr.transform_up(|expr| {
         Ok(match listed(expr, schema)? {
             Expr::BinaryExpr(BinaryExpr { left, op, right }) if op.supports_propagation() => {

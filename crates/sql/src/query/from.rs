@@ -8,7 +8,6 @@ use super::from_order;
 use super::names::{fold, object_name};
 use super::permission::Mark;
 use super::scope::{Scope, Typed, Visible};
-use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::{Expr, JoinType, LogicalPlan, LogicalPlanBuilder, Operator};
 use sqlparser::ast;
 use types::{Error, Result, SqlState};
@@ -350,17 +349,10 @@ impl Binder<'_> {
                 JoinType::Full => {
                     let lv = self.coerce(l.value.clone(), &common, false)?;
                     let rv = self.coerce(r.value.clone(), &common, false)?;
-                    let case = Case::new(
-                        None,
-                        vec![(
-                            Box::new(Expr::IsNotNull(Box::new(lv.expr.clone()))),
-                            Box::new(lv.expr),
-                        )],
-                        Some(Box::new(rv.expr)),
-                    );
+                    let value = super::formulas::first_not_null(vec![lv, rv], &common)?;
                     Visible {
                         name: name.clone(),
-                        value: Typed::new(Expr::Case(case), common),
+                        value: Typed::new(value, common),
                         declared_modifier: l.declared_modifier && r.declared_modifier,
                         table: 0,
                         attribute: 0,

@@ -447,6 +447,7 @@ fn unless_empty(array: Typed) -> Typed {
             _ => Ok(Datum::Null),
         },
         kernel: None,
+        formula: None,
         callee: None,
     };
     let ty = array.ty;
@@ -478,6 +479,7 @@ fn ordinals(arrays: &[Typed]) -> Expr {
             ))))
         },
         kernel: None,
+        formula: None,
         callee: None,
     };
     let ty = SqlType::Array(Box::new(SqlType::Int8));

@@ -78,6 +78,7 @@ fn by_itself(value: Expr, ty: &SqlType) -> Expr {
         strict: true,
         evaluate: |_, arguments| Ok(arguments.first().cloned().unwrap_or(Datum::Null)),
         kernel: None,
+        formula: None,
         callee: None,
     };
     let ty = match ty {

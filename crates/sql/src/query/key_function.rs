@@ -92,7 +92,7 @@ pub(crate) fn value_of_key(key: &ScalarValue, sql_type: &SqlType) -> Option<Datu
 }
 
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct SortKeyUdf {
+pub(super) struct SortKeyUdf {
     signature: Signature,
 }
 
@@ -161,12 +161,21 @@ fn keys_of(array: &ArrayRef) -> DfResult<ArrayRef> {
             let sql_type = sql_type_of_arrow(data_type);
             let rows = array.len();
             let mut keys = BinaryBuilder::with_capacity(rows, rows * KEY_GUESS);
-            let mut bytes = Vec::new();
+            let (mut bytes, mut scratch) = (Vec::new(), Vec::new());
+            let described = array.as_binary_opt::<i64>();
             for row in 0..rows {
+                bytes.clear();
+                if let Some(values) = described.filter(|it| it.is_valid(row))
+                    && let Some((collation, text)) =
+                        types::described::collated_text(values.value(row))
+                {
+                    types::key::encode_collated(&mut bytes, collation, text, &mut scratch);
+                    keys.append_value(&bytes);
+                    continue;
+                }
                 match datum_at(array, row, &sql_type).map_err(external)? {
                     Datum::Null => keys.append_null(),
                     value => {
-                        bytes.clear();
                         types::key::encode(&mut bytes, &value, false, false);
                         keys.append_value(&bytes);
                     }

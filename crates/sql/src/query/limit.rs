@@ -32,10 +32,11 @@ pub(crate) struct Numbered<'a> {
     pub order: &'a [SortExpr],
     /// Of OFFSET and of LIMIT.
     pub counts: [Option<&'a Expr>; 2],
+    pub with_ties: bool,
     pub shown: &'a [Expr],
 }
 
-/// `None` also WITH TIES, and if the numbers are shown.
+/// `None` also if the numbers are shown.
 pub(crate) fn numbered_of(plan: &LogicalPlan) -> Option<Numbered<'_>> {
     if let LogicalPlan::Projection(projection) = plan
         && let LogicalPlan::Sort(sort) = &*projection.input
@@ -43,17 +44,20 @@ pub(crate) fn numbered_of(plan: &LogicalPlan) -> Option<Numbered<'_>> {
         && let (Expr::ScalarFunction(call), LogicalPlan::Window(window)) =
             (&filter.predicate, &*filter.input)
         && FunctionUdf::of(&call.func)?.function.name == WITHIN
-        && let [Expr::Alias(number)] = &window.window_expr[..]
+        && let [Expr::Alias(number), rank @ ..] = &window.window_expr[..]
         && let Expr::WindowFunction(function) = &*number.expr
     {
         let mut read = projection.expr.iter().flat_map(Expr::column_refs);
         let is_given = |it: &&Expr| !matches!(it, Expr::Literal(value, _) if value.is_null());
-        return read.all(|it| it.name != number.name).then(|| Numbered {
-            input: &window.input,
-            order: &function.params.order_by,
-            counts: [0, 1].map(|at| call.args.get(at).filter(is_given)),
-            shown: &projection.expr,
-        });
+        return read
+            .all(|it| window.input.schema().has_column(it))
+            .then(|| Numbered {
+                input: &window.input,
+                order: &function.params.order_by,
+                counts: [0, 1].map(|at| call.args.get(at).filter(is_given)),
+                with_ties: !rank.is_empty(),
+                shown: &projection.expr,
+            });
     }
     None
 }
@@ -211,6 +215,7 @@ fn is_within(arguments: Vec<Expr>) -> Expr {
             Ok(Datum::Bool(number > Some(skip) && place <= Some(last)))
         },
         kernel: None,
+        formula: None,
         callee: None,
     };
     FunctionUdf::new(Arc::new(function), vec![SqlType::Int8; 4], SqlType::Bool).call(arguments)

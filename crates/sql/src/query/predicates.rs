@@ -7,7 +7,6 @@ use super::expressions::{Site, balanced, binary_expr};
 use super::names::object_name;
 use super::overload::undefined_operator;
 use super::scope::Typed;
-use super::subexpressions::check_repeatable;
 use datafusion::logical_expr::expr::{InList, Like};
 use datafusion::logical_expr::{Expr, Operator};
 use datafusion::scalar::ScalarValue;
@@ -87,17 +86,26 @@ impl Binder<'_> {
                 "unequal number of entries in row expressions",
             ));
         }
-        for repeated in value.iter().chain(&low).chain(&high) {
-            check_repeatable(&repeated.expr)?;
-        }
-        let [low, high] = [low, high].map(|bound| Vec::from_iter(value.iter().cloned().zip(bound)));
-        let mut expr = self.within(negated, &low, &high)?;
-        if symmetric.is_some() {
-            let turned = self.within(negated, &high, &low)?;
-            let joint = if negated { Operator::And } else { Operator::Or };
-            expr = binary_expr(expr, joint, turned);
-        }
-        Ok(Typed::new(expr, SqlType::Bool))
+        let width = value.len();
+        let operands = Vec::from_iter(value.into_iter().chain(low).chain(high));
+        let copied = if symmetric.is_some() || are_rows {
+            operands.len()
+        } else {
+            width
+        };
+        let name = if negated { "not between" } else { "between" };
+        self.repeating(name, operands, copied, &|binder, mut value| {
+            let (high, low) = (value.split_off(2 * width), value.split_off(width));
+            let [low, high] =
+                [low, high].map(|bound| Vec::from_iter(value.iter().cloned().zip(bound)));
+            let mut expr = binder.within(negated, &low, &high)?;
+            if symmetric.is_some() {
+                let turned = binder.within(negated, &high, &low)?;
+                let joint = if negated { Operator::And } else { Operator::Or };
+                expr = binary_expr(expr, joint, turned);
+            }
+            Ok(Typed::new(expr, SqlType::Bool))
+        })
     }
 
     /// `low` and `high` pair each field of the value with that of a bound.
@@ -175,13 +183,17 @@ impl Binder<'_> {
         items: Vec<Typed>,
         negated: bool,
     ) -> Result<Typed> {
-        check_repeatable(&value.expr)?;
         let (test, joint) = operators_of_in(negated);
-        let mut tests = Vec::with_capacity(items.len());
-        for item in items {
-            tests.push(self.compare(value.clone(), test, item)?.expr);
-        }
-        Ok(Typed::new(balanced(tests, joint), SqlType::Bool))
+        let operands = std::iter::once(value).chain(items).collect();
+        let name = if negated { "not in" } else { "in" };
+        self.repeating(name, operands, 1, &|binder, mut items| {
+            let value = items.remove(0);
+            let mut tests = Vec::with_capacity(items.len());
+            for item in items {
+                tests.push(binder.compare(value.clone(), test, item)?.expr);
+            }
+            Ok(Typed::new(balanced(tests, joint), SqlType::Bool))
+        })
     }
 
     pub fn like(

@@ -75,6 +75,7 @@ impl Binder<'_> {
             strict: false,
             evaluate,
             kernel: None,
+            formula: None,
             callee: None,
         };
         self.saw_volatility(Volatility::Stable);

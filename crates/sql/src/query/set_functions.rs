@@ -295,6 +295,7 @@ fn function(name: &'static str, count: usize, evaluate: Evaluate) -> ScalarFunct
         strict: true,
         evaluate,
         kernel: None,
+        formula: None,
         callee: None,
     }
 }

@@ -1,30 +1,51 @@
 //! Finding and replacing subexpressions of bound expressions.
 
 use super::errors::from_datafusion;
-use crate::walk::Walk;
+use crate::walk::{Walk, WalkPlan};
 use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::logical_expr::Expr;
 use std::collections::BTreeSet;
 use types::{Error, Result, SqlState};
 
-/// Of an operand that is repeated. Each BETWEEN within it has doubled its own operand.
-const MAX_REPEATED_PARTS: usize = 100_000;
+/// Of an operand that must be copied although it is large: see [`super::formulas`].
+const MAX_REPEATED_PARTS: usize = 20_000;
+/// A step of a subquery takes about as long to plan as so many parts of an expression.
+const STEP_PARTS: usize = 10;
 
 /// 54001 if an operand is too large to stand in several comparisons.
 pub(super) fn check_repeatable(operand: &Expr) -> Result<()> {
-    let mut parts = 0;
-    let is_too_large = operand.exists(|_| {
-        parts += 1;
-        Ok(parts > MAX_REPEATED_PARTS)
-    });
-    if is_too_large.map_err(from_datafusion)? {
+    if has_more_parts(operand, MAX_REPEATED_PARTS) {
         let message = "an operand that is compared several times is too large";
         return Err(
             Error::new(SqlState::STATEMENT_TOO_COMPLEX, message).hint("Compute it in a subquery.")
         );
     }
     Ok(())
+}
+
+/// Those of its subqueries count too. Constants do not: lists of them may be long without any copy.
+pub(super) fn has_more_parts(expr: &Expr, most: usize) -> bool {
+    exceeds(expr, &mut 0, most)
+}
+
+fn exceeds(expr: &Expr, parts: &mut usize, most: usize) -> bool {
+    let found = expr.exists(|part| {
+        *parts += usize::from(!matches!(part, Expr::Literal(..) | Expr::Placeholder(_)));
+        if let Some(query) = super::nested::subquery_in(part) {
+            query.subquery.as_ref().apply(|step| {
+                *parts += STEP_PARTS;
+                step.apply_to_expressions(|it| {
+                    Ok(match exceeds(it, parts, most) {
+                        true => TreeNodeRecursion::Stop,
+                        false => TreeNodeRecursion::Continue,
+                    })
+                })
+            })?;
+        }
+        Ok(*parts > most)
+    });
+    found.unwrap_or(true)
 }
 
 /// All distinct subexpressions that fit, outermost first; subqueries are not entered.

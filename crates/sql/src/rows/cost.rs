@@ -15,6 +15,9 @@ pub const CODE: f64 = 0.25;
 pub const BYTE: f64 = 0.0005;
 /// Putting a row into a hash table, a group or a sort.
 pub const KEEP: f64 = 0.15;
+/// The same for a text with a collation, in addition and in either executor: if all rows are sorted, and if the first are picked.
+pub const TEXT_KEY: f64 = 0.5;
+pub const TEXT_COMPARISON: f64 = 0.07;
 /// Handing on a row that is in memory.
 pub const PASS: f64 = 0.05;
 /// Testing a document, an array or a text for what an inverted index would know.

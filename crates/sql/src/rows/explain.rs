@@ -227,7 +227,7 @@ impl Tree<'_> {
                     is_presorted: true, ..
                 } => "Incremental Sort",
                 Step::Sort { .. } => "Sort",
-                Step::Window(_) => "WindowAgg",
+                Step::Window { .. } => "WindowAgg",
                 Step::Hash { keys, .. } if keys.is_empty() => "Materialize",
                 Step::Hash { .. } => "Hash Lookup",
             },

@@ -139,7 +139,11 @@ pub enum Step {
         bound: Slot,
         limit: Limit,
     },
-    Window(Arc<Window>),
+    /// `is_presorted`: the input has the window's order, so each row goes on as soon as its value is known.
+    Window {
+        window: Arc<Window>,
+        is_presorted: bool,
+    },
     /// Keeps the input's rows for all loops; each gets those whose `keys` have the hash of its `probes`.
     Hash {
         keys: Vec<Scalar>,
@@ -153,6 +157,8 @@ pub struct Limit {
     pub fetch: Option<Scalar>,
     /// It only ends where it would: a limit above it skips the rows.
     pub gives_skipped: bool,
+    /// WITH TIES: further rows pass while they equal the last one in these slots.
+    pub ties: Option<Vec<Slot>>,
     /// What is computed for those before the first row.
     pub inputs: Vec<(Slot, Arc<Value>)>,
 }
@@ -237,11 +243,24 @@ impl Order {
     }
 }
 
+impl Window {
+    /// The last row on which a value depends. That of `lag` and `lead` is as far from it as their argument says.
+    pub fn reach(&self) -> FrameEnd {
+        use WindowFunction as F;
+        match self.function {
+            F::RowNumber | F::Rank | F::DenseRank | F::Shift(_) => FrameEnd::Rows(0),
+            F::PercentRank | F::CumulativeDistribution | F::Tile => FrameEnd::Rows(u32::MAX.into()),
+            F::First | F::Last | F::Nth | F::Aggregate(_) => self.frame[1],
+        }
+    }
+}
+
 impl Limit {
     pub fn one_row() -> Limit {
         Limit {
             skip: None,
             gives_skipped: false,
+            ties: None,
             fetch: Some(Scalar::Constant(1i64.into())),
             inputs: Vec::new(),
         }
@@ -296,16 +315,16 @@ impl Step {
         }
         match self {
             Step::Filter(_) | Step::Compute(_) | Step::Unnest { .. } => {}
-            Step::Limit(limit) => limit
-                .skip
-                .iter()
-                .chain(&limit.fetch)
-                .for_each(|it| it.collect_columns(out)),
+            Step::Limit(limit) => {
+                out.extend(limit.ties.iter().flatten());
+                let counts = limit.skip.iter().chain(&limit.fetch);
+                counts.for_each(|it| it.collect_columns(out));
+            }
             Step::Bound { distance, .. } => out.push(*distance),
             Step::Distinct(keys) | Step::Group { keys, .. } => out.extend(keys),
             Step::GroupingSets(sets) => out.extend(sets.keys.iter().map(|(input, _)| input)),
             Step::Sort { order, .. } => out.extend(order.iter().map(|it| it.slot)),
-            Step::Window(window) => out.extend(
+            Step::Window { window, .. } => out.extend(
                 window
                     .arguments
                     .iter()

@@ -103,6 +103,8 @@ pub struct Made {
     pub batch_pairs: BTreeMap<Slot, f64>,
     /// Its work for each row of a table in conditions that an index would spare, by the table's first slot.
     pub batch_tests: BTreeMap<Slot, f64>,
+    /// Its work for collations in a sort, by the slot of the first key.
+    pub batch_sorts: BTreeMap<Slot, f64>,
     /// The expressions that rows are sorted by, by their slots.
     pub sorted: BTreeMap<Slot, Scalar>,
     /// What the choice of indexes has found of the parameters.
@@ -146,6 +148,7 @@ impl Planner<'_> {
             batch_rows,
             batch_pairs,
             batch_tests,
+            batch_sorts,
             assumed,
             ..
         } = self.made;
@@ -157,6 +160,7 @@ impl Planner<'_> {
             + f64::from(repeats_bodies) * cost::BATCH_CALLS
             + batch_rows.values().sum::<f64>() * cost::BATCH_ROW
             + batch_tests.iter().filter_map(tested).sum::<f64>()
+            + batch_sorts.values().sum::<f64>()
             + batch_pairs.values().sum::<f64>() * cost::BATCH_PAIR;
         Ok(Plan {
             output,

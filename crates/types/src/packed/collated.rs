@@ -103,6 +103,11 @@ impl Packed {
     }
 }
 
+/// Whether a value of the type with this object id is compared by just these bytes.
+pub(crate) fn is_compared_whole(oid: u32, bytes: &[u8]) -> bool {
+    oid != CITEXT.oid && oid != BPCHAR_OID && bytes.first() != Some(&ONLY_KEY)
+}
+
 /// The kind of the type with this object id.
 pub(crate) fn kind_of(collation: &'static Collation, oid: u32) -> Option<&'static Kind> {
     kinds(collation).iter().find(|kind| kind.oid == oid)
@@ -169,7 +174,11 @@ fn receive(bytes: &mut Reader<'_>, kind: &'static Kind) -> Result<Datum> {
 fn key(value: &Packed) -> Result<Vec<u8>> {
     Ok(match (value.bytes.split_first(), value.kind.collation) {
         (Some((&ONLY_KEY, key)), _) => key.to_vec(),
-        (_, Some(collation)) => collation.key(&compared(value)),
+        (_, Some(collation)) => {
+            let mut key = Vec::new();
+            collation.write_key(&compared(value), &mut key);
+            key
+        }
         (_, None) => value.bytes.to_vec(),
     })
 }

@@ -1,12 +1,13 @@
 //! Carrying a change out: rows are found, locked, looked at again, and written.
 
 use super::{Change, Find, SetValue};
-use crate::context::ReadView;
+use crate::context::{ReadView, StatementContext};
 use crate::direct::access::AccessPath;
 use crate::direct::convert;
 use crate::direct::cursor::Reader;
 use crate::direct::query::{decode_wanted, matches};
 use crate::direct::rivals::{Paths, Wanted};
+use crate::direct::sets::ROWS_BEFORE_FOLDING;
 use crate::dml::images::Changed;
 use crate::dml::insert::Rows;
 use crate::dml::join_search::{Found, JoinSearch};
@@ -14,6 +15,7 @@ use crate::dml::writer::ahead::ROWS_AHEAD;
 use crate::dml::writer::{Writer, found};
 use crate::dml::{DmlPlan, DmlResult, MAX_RESTARTS};
 use crate::query::Runtime;
+use std::borrow::Cow;
 use txn::LockedRow;
 use txn::kv::{Isolation, Key, LockMode, WaitPolicy};
 use types::{Datum, Error, Result, Row, SqlState, Timestamp};
@@ -80,6 +82,7 @@ impl Change {
                     let old = row[..plan.target.live.len()].to_vec();
                     self.apply(
                         plan,
+                        &self.sets,
                         writer,
                         runtime,
                         &Key::new(),
@@ -116,8 +119,19 @@ impl Change {
                         return Ok(result);
                     }
                     let given = &mut result;
-                    self.apply(plan, writer, runtime, key, old, None, &[], params, given)
-                        .await?;
+                    self.apply(
+                        plan,
+                        &self.sets,
+                        writer,
+                        runtime,
+                        key,
+                        old,
+                        None,
+                        &[],
+                        params,
+                        given,
+                    )
+                    .await?;
                 }
             }
             Find::Query(query, identity) => {
@@ -192,7 +206,18 @@ impl Change {
                 }
                 let key = Key::from(key);
                 let held = Some(mode);
-                let done = self.apply(plan, writer, runtime, &key, old, held, &[], params, result);
+                let done = self.apply(
+                    plan,
+                    &self.sets,
+                    writer,
+                    runtime,
+                    &key,
+                    old,
+                    held,
+                    &[],
+                    params,
+                    result,
+                );
                 if done.await? {
                     return Ok(());
                 }
@@ -300,6 +325,7 @@ impl Change {
     ) -> Result<bool> {
         let ctx = writer.ctx;
         let mut is_gone = false;
+        let sets = self.sets_for(keys.len(), params, ctx);
         for (number, key) in keys.iter().enumerate() {
             ctx.pace().await?;
             ctx.expect_rows(keys.len() - number);
@@ -326,7 +352,18 @@ impl Change {
                 };
                 let old = plan.target.stored_row(key, &value)?;
                 let held = Some(mode);
-                let done = self.apply(plan, writer, runtime, key, old, held, &[], params, result);
+                let done = self.apply(
+                    plan,
+                    &sets,
+                    writer,
+                    runtime,
+                    key,
+                    old,
+                    held,
+                    &[],
+                    params,
+                    result,
+                );
                 if done.await? {
                     break;
                 }
@@ -334,6 +371,24 @@ impl Change {
             }
         }
         Ok(is_gone)
+    }
+
+    /// The assignments for so many rows.
+    fn sets_for(
+        &self,
+        rows: usize,
+        params: &[Datum],
+        ctx: &StatementContext,
+    ) -> Cow<'_, [(usize, SetValue)]> {
+        let mut sets = Cow::Borrowed(&self.sets[..]);
+        if rows > ROWS_BEFORE_FOLDING as usize {
+            for (_, value) in sets.to_mut() {
+                if let SetValue::Value(value) = value {
+                    value.fold(params, ctx);
+                }
+            }
+        }
+        sets
     }
 
     /// How a row is locked first. Many programs write all columns of a row: what counts is whether its key changes.
@@ -358,6 +413,7 @@ impl Change {
         while !pages.is_empty() {
             let rows = pages.pop_page()?.into_iter();
             let rows = Vec::from_iter(rows.filter_map(|(key, row)| Some((key?, row))));
+            let sets = self.sets_for(rows.len(), params, writer.ctx);
             for (number, (key, joined)) in rows.iter().enumerate() {
                 writer.ctx.pace().await?;
                 writer.ctx.expect_rows(rows.len() - number);
@@ -379,7 +435,7 @@ impl Change {
                 if let Some(value) = found(locked) {
                     let old = plan.target.stored_row(key, &value)?;
                     self.apply(
-                        plan, writer, runtime, key, old, None, joined, params, result,
+                        plan, &sets, writer, runtime, key, old, None, joined, params, result,
                     )
                     .await?;
                 }
@@ -394,6 +450,7 @@ impl Change {
     async fn apply(
         &self,
         plan: &DmlPlan,
+        sets: &[(usize, SetValue)],
         writer: &mut Writer<'_>,
         runtime: &Runtime,
         key: &Key,
@@ -433,7 +490,7 @@ impl Change {
             }
             computed.push(row);
         }
-        for (position, value) in &self.sets {
+        for (position, value) in sets {
             new[*position] = match value {
                 SetValue::Row(query, column) => computed[*query][*column].clone(),
                 SetValue::Default => plan.target.default_value(*position, ctx).await?,

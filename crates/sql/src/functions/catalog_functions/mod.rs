@@ -110,6 +110,7 @@ impl Register<'_> {
             strict: name != "format_type",
             evaluate,
             kernel: None,
+            formula: None,
             callee: None,
         });
     }

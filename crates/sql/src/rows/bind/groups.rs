@@ -125,7 +125,10 @@ impl Planner<'_> {
             columns.push(window.slot);
             relation = self.over(
                 self.over(relation, Step::Compute(computed)),
-                Step::Window(Arc::new(window)),
+                Step::Window {
+                    window: Arc::new(window),
+                    is_presorted: false,
+                },
             );
         }
         Ok((relation, columns))

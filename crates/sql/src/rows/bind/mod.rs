@@ -56,8 +56,9 @@ impl Planner<'_> {
         }
         if let Some(limit) = limit::numbered_of(plan) {
             let (input, scope) = self.scoped(limit.input)?;
-            let sorted = self.sort(input, limit.order, &scope)?;
-            let limited = self.limit(sorted, limit.counts, &scope)?;
+            let (sorted, keys) = self.sort(input, limit.order, &scope)?;
+            let ties = limit.with_ties.then_some(keys);
+            let limited = self.limit(sorted, limit.counts, ties, &scope)?;
             return self.project(limited, limit.shown, &scope);
         }
         match plan {
@@ -84,12 +85,12 @@ impl Planner<'_> {
             }
             LogicalPlan::Sort(sort) if sort.fetch.is_none() => {
                 let (input, scope) = self.scoped(&sort.input)?;
-                Ok((self.sort(input, &sort.expr, &scope)?, scope.1))
+                Ok((self.sort(input, &sort.expr, &scope)?.0, scope.1))
             }
             LogicalPlan::Limit(limit) => {
                 let (input, scope) = self.scoped(&limit.input)?;
                 let counts = [limit.skip.as_deref(), limit.fetch.as_deref()];
-                Ok((self.limit(input, counts, &scope)?, scope.1))
+                Ok((self.limit(input, counts, None, &scope)?, scope.1))
             }
             LogicalPlan::Distinct(Distinct::All(input)) => {
                 let (input, columns) = self.relation(input)?;
@@ -97,7 +98,7 @@ impl Planner<'_> {
             }
             LogicalPlan::Distinct(Distinct::On(on)) => {
                 let (input, scope) = self.scoped(&on.input)?;
-                let sorted =
+                let (sorted, _) =
                     self.sort(input, on.sort_expr.as_deref().unwrap_or_default(), &scope)?;
                 let plain = Vec::from_iter(on.on_expr.iter().map(|it| ordered_value(it).0.clone()));
                 let (keyed, keys) = self.project(sorted, &plain, &scope)?;
@@ -132,6 +133,7 @@ impl Planner<'_> {
         &mut self,
         input: Relation,
         counts: [Option<&Expr>; 2],
+        ties: Option<Vec<Slot>>,
         scope: &Scope,
     ) -> Planned<Relation> {
         let mut inputs = Vec::new();
@@ -150,6 +152,7 @@ impl Planner<'_> {
             skip,
             fetch,
             inputs,
+            ties,
             gives_skipped: false,
         };
         let input = self.with_limited_parts(input, &limit);
@@ -194,9 +197,15 @@ impl Planner<'_> {
     }
 
     /// What the keys do not need is computed after the sort, and so only for the rows that a LIMIT lets through.
-    fn sort(&mut self, input: Relation, keys: &[SortExpr], scope: &Scope) -> Planned<Relation> {
+    /// Returns the slots of the keys too.
+    fn sort(
+        &mut self,
+        input: Relation,
+        keys: &[SortExpr],
+        scope: &Scope,
+    ) -> Planned<(Relation, Vec<Slot>)> {
         if keys.is_empty() {
-            return Ok(input);
+            return Ok((input, Vec::new()));
         }
         let mut computed = Vec::new();
         let mut order = self.order_of(keys, scope, &mut computed)?;
@@ -212,11 +221,12 @@ impl Planner<'_> {
             _ => (input, Vec::new()),
         };
         let slots = input.slots.clone();
+        let keys = order.iter().map(|key| key.slot).collect();
         let sorted = match order.is_empty() {
             true => input,
             false => Relation::new(Kind::Ordered(order, Box::new(input)), slots),
         };
-        Ok(self.over(sorted, Step::Compute(later)))
+        Ok((self.over(sorted, Step::Compute(later)), keys))
     }
 
     /// `CASE WHEN $1 = 'name' THEN name END` sorts by a column, or not at all. `false`: the latter.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 impl Planner<'_> {
     /// The input of a limit.
     pub(super) fn with_limited_parts(&self, mut input: Relation, limit: &Limit) -> Relation {
-        if limit.fetch.is_some() && limit.inputs.is_empty() {
+        if limit.fetch.is_some() && limit.inputs.is_empty() && limit.ties.is_none() {
             let limit = Limit {
                 gives_skipped: true,
                 ..limit.clone()

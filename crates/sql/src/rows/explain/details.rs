@@ -84,7 +84,7 @@ impl Tree<'_> {
                 }
             }
             Step::Sort { order, .. } => shown.add_keys("Sort Key", self.sort_keys(order)),
-            Step::Window(window) => {
+            Step::Window { window, .. } => {
                 shown.add_keys("Sort Key", self.sort_keys(&window.order));
                 self.names.set(window.slot, "(window function)".into());
             }

@@ -257,7 +257,7 @@ impl Planner<'_> {
         let whole = self
             .best(relation, conditions, demand.all_rows())
             .map(|input| {
-                let all = input.estimate;
+                let all = self.collating(input.estimate, demand);
                 sort(input, all, false)
             });
         let by_first = Demand {
@@ -280,6 +280,18 @@ impl Planner<'_> {
                 node
             });
         demand.cheapest([natural, whole, partial])
+    }
+
+    /// With what a collation adds to a sort of these rows. DataFusion has that work even where an index has the order.
+    fn collating(&mut self, input: Estimate, demand: Demand<'_>) -> Estimate {
+        let key = demand.order[0];
+        if key.texts.collation_of(&self.made.types[key.slot]).is_none() {
+            return input;
+        }
+        let each = cost::TEXT_COMPARISON + cost::TEXT_KEY * (demand.rows / input.rows).min(1.0);
+        let work = self.made.batch_sorts.entry(key.slot).or_default();
+        *work = work.max(input.rows * each);
+        input.each(each)
     }
 
     fn appended(

@@ -5,7 +5,7 @@ use super::{Demand, evaluating, filter, split};
 use crate::direct::access::{List, OrderColumn, conjuncts};
 use crate::direct::choice::{equality_on, list_on, matching, plain_column};
 use crate::direct::derived::FIRST_SORTED;
-use crate::direct::rivals::MAX_ALTERNATIVES;
+use crate::direct::rivals::{FEW_ALTERNATIVES, most_alternatives};
 use crate::direct::{AccessPath, Locator, Scalar};
 use crate::rows::cost::{self, Estimate};
 use crate::rows::plan::{Node, Operator, Order, Scan, Step};
@@ -165,45 +165,51 @@ impl Planner<'_> {
                 share,
             )));
         }
-        if demand.order.is_empty()
-            && !nodes
-                .iter()
-                .flatten()
-                .any(|it| it.estimate.total() < SHORT_SCAN)
-        {
-            nodes.push(self.by_alternatives(relation, conditions, demand));
+        let totals = nodes.iter().flatten().map(|it| it.estimate.total());
+        let work = totals.fold(f64::INFINITY, f64::min);
+        if demand.order.is_empty() && work >= SHORT_SCAN {
+            nodes.push(self.by_alternatives(relation, conditions, demand, work));
         }
         demand.cheapest(nodes)
     }
 
-    /// `a = 1 OR b = 2` as the rows with `a = 1`, and then the others with `b = 2`, each by its own index.
+    /// `a = 1 OR b = 2` as the rows with `a = 1`, and then the others with `b = 2`, each by its own index. `work`: of the best other way.
     fn by_alternatives(
         &mut self,
         relation: &Relation,
         conditions: &[Arc<Value>],
         demand: Demand<'_>,
+        mut work: f64,
     ) -> Option<Node> {
-        let (at, alternatives) =
+        let or_within = |most: usize| {
             conditions
                 .iter()
                 .enumerate()
                 .find_map(|(at, it)| match &it.scalar {
-                    Scalar::Or(list)
-                        if list.len() <= MAX_ALTERNATIVES && it.subqueries.is_empty() =>
-                    {
+                    Scalar::Or(list) if list.len() <= most && it.subqueries.is_empty() => {
                         Some((at, list))
                     }
                     _ => None,
-                })?;
+                })
+        };
+        let (at, alternatives) =
+            or_within(FEW_ALTERNATIVES).or_else(|| or_within(most_alternatives(work)))?;
         let condition = |scalar| Arc::new(Value::new(scalar, Vec::new()));
         let (mut others, mut parts) = (
             [&conditions[..at], &conditions[at + 1..]].concat(),
             Vec::new(),
         );
         for alternative in alternatives {
+            // A long OR must leave planning enough for the rest of the query.
+            let is_spent = work < 0.0 || self.made.alternatives > super::MAX_ALTERNATIVES / 10;
+            if alternatives.len() > FEW_ALTERNATIVES && is_spent {
+                return None;
+            }
             let own = conjuncts(alternative).iter().cloned().map(condition);
             let all: Conditions = others.iter().cloned().chain(own).collect();
-            parts.push(self.best(relation, &all, demand)?);
+            let part = self.best(relation, &all, demand)?;
+            work -= part.estimate.total();
+            parts.push(part);
             others.push(Arc::new(Value {
                 is_counted: true,
                 ..Value::new(alternative.clone().not_true(), Vec::new())

@@ -4,9 +4,9 @@ use super::{Demand, evaluating, split};
 use crate::catalog::locale::TextOrder;
 use crate::direct::{Scalar, limits};
 use crate::rows::cost::{self, Estimate};
-use crate::rows::plan::{Aggregate, Limit, Node, Operator, Order, Step};
+use crate::rows::plan::{Aggregate, FrameEnd, Limit, Node, Operator, Order, Step, Window};
 use crate::rows::planner::Planner;
-use crate::rows::relation::Relation;
+use crate::rows::relation::{Kind, Relation};
 use crate::rows::value::{Slot, Value};
 use std::sync::Arc;
 
@@ -96,14 +96,77 @@ impl Planner<'_> {
             Step::Group {
                 keys, aggregates, ..
             } => self.grouped(keys, aggregates, input, &below, demand)?,
-            Step::Window(window) if window.order.starts_with(demand.order) => {
-                let node = self.best(input, &below, demand.all_rows())?;
-                let estimate = node.estimate.each(cost::KEEP).blocking(node.estimate.rows);
-                node.then(step.clone(), estimate).providing(input)
+            Step::Window { window, .. } if window.order.starts_with(demand.order) => {
+                self.windowed(window, input, &below, demand)?
             }
             _ => return None,
         };
         Some(self.filtered(node, above, relation))
+    }
+
+    /// Over all rows, or over as many as it takes of an input that has the window's order.
+    fn windowed(
+        &mut self,
+        window: &Arc<Window>,
+        input: &Relation,
+        conditions: &[Arc<Value>],
+        demand: Demand<'_>,
+    ) -> Option<Node> {
+        let over = |node: Node, estimate, is_presorted| {
+            let window = Arc::clone(window);
+            node.then(
+                Step::Window {
+                    window,
+                    is_presorted,
+                },
+                estimate,
+            )
+            .providing(input)
+        };
+        let node = self.best(input, conditions, demand.all_rows())?;
+        let all = node.estimate;
+        let whole = over(node, all.each(cost::KEEP).blocking(all.rows), false);
+        if demand.rows >= all.rows {
+            return Some(whole);
+        }
+        let alike = |keys: &[Order]| {
+            let keys = Vec::from_iter(keys.iter().map(|key| key.slot));
+            all.rows
+                / self
+                    .groups(&keys, all.rows, conditions, &input.slots)
+                    .max(1.0)
+        };
+        let ahead = match window.reach() {
+            FrameEnd::Rows(rows) => {
+                alike(&window.order[..window.partition_keys]).min(rows.max(0) as f64)
+            }
+            FrameEnd::Peer => alike(&window.order),
+        };
+        let first = Demand {
+            rows: demand.rows + ahead,
+            order: &window.order,
+            ..demand
+        };
+        if first.rows >= all.rows {
+            return Some(whole);
+        }
+        // A sort tries its input in several ways, which would multiply in windows above each other.
+        let sorted = match first.order.is_empty() || has_window(input) {
+            true => self.best(input, conditions, first),
+            false => self.sorted(input, conditions, first),
+        };
+        let presorted = sorted.map(|node| {
+            let taken = node.estimate.each(cost::KEEP);
+            over(
+                node,
+                Estimate {
+                    start: taken.until(ahead),
+                    ..taken
+                },
+                true,
+            )
+        });
+        demand.cheapest([Some(whole), presorted])
     }
 
     fn limited(
@@ -131,11 +194,13 @@ impl Planner<'_> {
             ..demand
         };
         let mut node = self.best(input, conditions, taken)?;
-        if known.is_some() && fetch.is_finite() && conditions.is_empty() {
+        if known.is_some() && fetch.is_finite() && conditions.is_empty() && limit.ties.is_none() {
             let nearest = self.nearest_first(input, &limit, taken);
             node = taken.cheapest([Some(node), nearest])?;
         }
-        bound_sort(&mut node, &limit);
+        if limit.ties.is_none() {
+            bound_sort(&mut node, &limit);
+        }
         let all = node.estimate;
         let start = all.until(skip as f64);
         let counts = limit.inputs.iter().map(|(_, it)| &**it);
@@ -252,6 +317,13 @@ impl Planner<'_> {
     }
 }
 
+fn has_window(relation: &Relation) -> bool {
+    match &relation.kind {
+        Kind::Step(step, input) => matches!(step, Step::Window { .. }) || has_window(input),
+        _ => false,
+    }
+}
+
 /// The argument of `min` or `max` and its order, if nothing else is computed for it.
 fn compared_slot(aggregate: &Aggregate, input: &Relation) -> Option<(Slot, TextOrder)> {
     match &aggregate.inputs[..] {
@@ -279,7 +351,7 @@ fn tests_only_for_null(node: &Node) -> bool {
 fn is_key(step: &Step, slot: Slot) -> bool {
     match step {
         Step::Distinct(keys) | Step::Group { keys, .. } => keys.contains(&slot),
-        Step::Window(window) => window.order[..window.partition_keys]
+        Step::Window { window, .. } => window.order[..window.partition_keys]
             .iter()
             .any(|key| key.slot == slot),
         _ => false,

@@ -324,7 +324,11 @@ impl<'e> Execution<'e> {
                 bound,
                 limit,
             } => self.bound((*distance, *bound), limit, input, consumer),
-            Step::Window(window) => self.window(&node.slots, window, input, consumer),
+            Step::Window {
+                window,
+                is_presorted: true,
+            } => self.presorted_window(&node.slots, window, input, consumer),
+            Step::Window { window, .. } => self.window(&node.slots, window, input, consumer),
             Step::Hash { keys, probes } => self.probe(node, keys, probes, input, consumer),
         }
     }
@@ -335,12 +339,24 @@ impl<'e> Execution<'e> {
         if wanted.is_empty() {
             return Ok(());
         }
+        let (ties, mut last) = (limit.ties.as_deref(), Vec::new());
         self.run_while(input, &mut |it| {
             seen += 1;
+            if let Some(ties) = ties {
+                if seen == wanted.end {
+                    last.extend(it.values(ties).cloned());
+                } else if !ties
+                    .iter()
+                    .zip(&last)
+                    .all(|(slot, value)| it.has(*slot, value))
+                {
+                    return Ok(false);
+                }
+            }
             if seen > wanted.start {
                 consumer(it)?;
             }
-            Ok(seen < wanted.end)
+            Ok(seen < wanted.end || ties.is_some())
         })
     }
 

@@ -11,6 +11,11 @@ use types::{Datum, Row, SqlType};
 /// Under a limit, rows beyond it are dropped when they are as many again, and so many at least.
 const SPARE_ROWS: usize = 64;
 
+/// From so many rows on, the start of a sort key costs less than the comparisons that it spares.
+const MANY_TEXTS: usize = 256;
+/// Unless texts are longer than this: the library makes only whole keys.
+const LONG_TEXT_BYTES: usize = 256;
+
 /// An order of kept rows: each key with its place in them.
 pub struct Keys<'t>(SmallVec<[(usize, Order, &'t SqlType); 4]>);
 
@@ -19,7 +24,7 @@ impl Keys<'_> {
         self.compare_by(|at, _| &a[at], b)
     }
 
-    fn compare_by<'d>(
+    pub fn compare_by<'d>(
         &self,
         value: impl Fn(usize, Slot) -> &'d Datum,
         other: &[Datum],
@@ -45,9 +50,34 @@ impl Keys<'_> {
     }
 
     pub fn sorted<'r>(&self, rows: &'r Rows) -> Vec<&'r [Datum]> {
+        if let Some(sorted) = self.sorted_by_text(rows) {
+            return sorted;
+        }
         let mut sorted: Vec<&[Datum]> = rows.iter().collect();
         sorted.sort_by(|a, b| self.compare(a, b));
         sorted
+    }
+
+    /// If the first key is a text with a collation, the start of its sort key decides most comparisons.
+    fn sorted_by_text<'r>(&self, rows: &'r Rows) -> Option<Vec<&'r [Datum]>> {
+        let (at, key, sql_type) = self.0.first().filter(|_| rows.count >= MANY_TEXTS)?;
+        let collation = key.texts.collation_of(sql_type)?;
+        if !matches!(sql_type.uncollated(), SqlType::Text | SqlType::Varchar(_)) {
+            return None;
+        }
+        let start = |value: &Datum| {
+            Some(match value {
+                Datum::Null if key.nulls_first => 0,
+                Datum::Null => u64::MAX,
+                text if text.as_str()?.len() > LONG_TEXT_BYTES => return None,
+                text if key.ascending => collation.abbreviated(text.as_str()?.as_bytes()),
+                text => !collation.abbreviated(text.as_str()?.as_bytes()),
+            })
+        };
+        let starts = rows.iter().map(|row| Some((start(&row[*at])?, row)));
+        let mut sorted: Vec<_> = starts.collect::<Option<_>>()?;
+        sorted.sort_by(|a, b| a.0.cmp(&b.0).then_with(|| self.compare(a.1, b.1)));
+        Some(sorted.into_iter().map(|(_, row)| row).collect())
     }
 }
 

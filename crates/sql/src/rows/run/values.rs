@@ -3,6 +3,7 @@
 use super::kept::{Table, hash_of};
 use super::{Execution, Flow, State};
 use crate::direct::Scalar;
+use crate::direct::sets::ROWS_BEFORE_FOLDING;
 use crate::functions::comparison::Comparison;
 use crate::query::nested_function::many_rows;
 use crate::rows::cost;
@@ -12,8 +13,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 use types::Datum;
 
-/// After so many rows it pays to compute the constant parts of expressions, and to make sets of lists.
-const ROWS_BEFORE_FOLDING: u32 = 8;
 /// With a list of so many values it pays from the second row on.
 const LONG_LIST: usize = 64;
 
@@ -83,7 +82,7 @@ impl Execution<'_> {
         Ok(true)
     }
 
-    /// A part that fails stays as it is: no row may come to it.
+    /// The values of subqueries that have run for all rows count as constants, and so do calls of routines: none here is volatile.
     fn folded(&self, condition: &Value) -> Scalar {
         let mut folded = condition.scalar.clone();
         for Subquery { slot, asked, .. } in &condition.subqueries {
@@ -96,11 +95,7 @@ impl Execution<'_> {
                 });
             }
         }
-        folded.rewrite(&mut |part| {
-            part.is_row_independent()
-                .then(|| self.eval(part).ok().map(Scalar::Constant))
-                .flatten()
-        });
+        folded.fold(&Scalar::is_row_independent, &self.slots, self.ctx);
         folded.with_sets(&self.slots, self.ctx)
     }
 
