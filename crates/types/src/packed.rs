@@ -30,6 +30,7 @@ pub mod macaddr;
 pub mod macaddr8;
 pub mod money;
 pub mod multirange;
+pub mod query_int;
 pub mod range;
 pub mod refcursor;
 pub mod regconfig;
@@ -74,6 +75,7 @@ pub static KINDS: &[&Kind] = &[
     &multirange::NUMMULTIRANGE,
     &multirange::TSMULTIRANGE,
     &multirange::TSTZMULTIRANGE,
+    &query_int::QUERY_INT,
     &range::DATERANGE,
     &range::INT4RANGE,
     &range::INT8RANGE,
@@ -411,6 +413,7 @@ mod tests {
             "inet" => &["10.9.0.1/8", "10.0.0.0/16", "10.0.0.1", "::1"],
             "jsonpath" => &["$.\"a\"[0 to last]?(@ > 1)", "strict (-$)"],
             "lquery" => &["*{1,2}.!a@*|b%{,}", "a"],
+            "query_int" => &["!( 1 | 2 ) & -4", "7"],
             "ltree" => &["", "a", "a.b", "a-b"],
             "macaddr" => &["08:00:2b:01:02:03"],
             "money" => &["-$1.00", "$1,000.50"],

@@ -8,6 +8,7 @@ use types::SqlType;
 use types::packed::cube::CUBE;
 use types::packed::id_snapshot::{PG_SNAPSHOT, TXID_SNAPSHOT};
 use types::packed::lquery::LQUERY;
+use types::packed::query_int::QUERY_INT;
 use types::packed::tid::TID;
 use types::packed::vector::{HALFVEC, SPARSEVEC};
 use types::packed::xid::{CID, XID8};
@@ -130,6 +131,7 @@ fn newer_type(sql_type: &SqlType) -> Option<&'static str> {
         own if TID.is(own) => Some("the type tid"),
         own if HALFVEC.is(own) => Some("the type halfvec"),
         own if SPARSEVEC.is(own) => Some("the type sparsevec"),
+        own if QUERY_INT.is(own) => Some("the type query_int"),
         own if LQUERY.is(own) => Some("the type lquery"),
         own => (*own == XML.sql_type()).then_some("the type xml"),
     }

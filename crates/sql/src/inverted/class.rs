@@ -8,12 +8,16 @@ use crate::context::StatementContext;
 use types::packed::Value;
 use types::packed::hstore::{HSTORE, Hstore};
 use types::packed::jsonpath::JsonPath;
+use types::packed::query_int::{QueryInt, Step};
 use types::packed::tsquery::{Joint, TsQuery};
 use types::packed::tsvector::TSVECTOR;
 use types::{Array, Datum, Error, Result, SqlType, key};
 
 /// The term of an array that has nothing but NULLs, or nothing at all.
 const NO_ELEMENTS: &[u8] = &[];
+
+/// A longer `query_int` reads the table: a search recurses as deep as its query nests.
+const MAX_QUERY_INT_STEPS: usize = 512;
 
 /// Is shown each term of a value.
 pub(super) type Show<'a> = &'a mut dyn FnMut(&[u8]) -> Result<()>;
@@ -108,7 +112,10 @@ impl Class {
             Class::Json => Class::JsonPaths.serves(operator) || Class::Hstore.serves(operator),
             Class::JsonPaths => matches!(operator, Contains | Matches | HasItem),
             Class::Hstore => matches!(operator, Contains | HasKey | HasAnyKey | HasAllKeys),
-            Class::Array => matches!(operator, Contains | IsContained | Overlaps | Equals),
+            Class::Array => matches!(
+                operator,
+                Contains | IsContained | Overlaps | Equals | Matches
+            ),
             Class::Lexemes => operator == Matches,
             Class::Trigrams => matches!(
                 operator,
@@ -172,6 +179,9 @@ impl Class {
                 jsonpath::query(operator, &JsonPath::unpack(argument)?, builder)
             }
             (Class::Array, _, Datum::Array(array)) => of_array(operator, array, builder),
+            (Class::Array, Operator::Matches, _) => {
+                satisfying(&QueryInt::unpack(argument)?, builder)
+            }
             (Class::Lexemes, _, _) => matching(&TsQuery::unpack(argument)?, builder),
             (Class::Trigrams, _, _) => {
                 let text = argument.as_str().unwrap_or_default();
@@ -204,12 +214,26 @@ fn pair_term(key: &str, value: Option<&str>) -> Vec<u8> {
 /// The terms of the elements that are not NULL.
 fn elements(array: &Array) -> impl Iterator<Item = Vec<u8>> {
     let elements = array.elements.iter().filter(|element| !element.is_null());
-    elements.map(|element| {
-        let mut term = Vec::new();
-        // Integers are equal whatever their widths.
-        let wide = element.as_i64().map(Datum::Int8);
-        key::encode(&mut term, wide.as_ref().unwrap_or(element), false, false);
-        term
+    elements.map(element_term)
+}
+
+fn element_term(element: &Datum) -> Vec<u8> {
+    let mut term = Vec::new();
+    // Integers are equal whatever their widths.
+    let wide = element.as_i64().map(Datum::Int8);
+    key::encode(&mut term, wide.as_ref().unwrap_or(element), false, false);
+    term
+}
+
+fn satisfying(query: &QueryInt, builder: &mut Builder) -> Query {
+    if query.steps() > MAX_QUERY_INT_STEPS {
+        return builder.unknown();
+    }
+    query.fold(|step| match step {
+        Step::Has(number) => builder.term(&element_term(&Datum::Int4(number))),
+        Step::Not(_) => builder.unknown(),
+        Step::And(one, other) => builder.all(vec![one, other]),
+        Step::Or(one, other) => builder.any(vec![one, other]),
     })
 }
 

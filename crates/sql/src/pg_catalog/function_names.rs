@@ -213,7 +213,7 @@ pub fn name_of(oid: u32) -> Option<&'static str> {
         .map(|function| function.name);
     let of_type = || {
         let at = oid.checked_sub(FIRST_OF_EXTENSION_TYPES)? as usize;
-        Some(EXTENSION_TYPES.get(at / 4)?.1[at % 4])
+        EXTENSION_TYPES.get(at / 4)?.1.get(at % 4).copied()
     };
     listed
         .or_else(of_type)
@@ -221,42 +221,43 @@ pub fn name_of(oid: u32) -> Option<&'static str> {
 }
 
 /// The types of extensions, with the functions that read, write, receive and send their values. Only their names exist.
-const EXTENSION_TYPES: [(&str, [&str; 4]); 9] = [
+const EXTENSION_TYPES: [(&str, &[&str]); 10] = [
     (
         "citext",
-        ["citextin", "citextout", "citextrecv", "citextsend"],
+        &["citextin", "citextout", "citextrecv", "citextsend"],
     ),
-    ("cube", ["cube_in", "cube_out", "cube_recv", "cube_send"]),
-    ("earth", ["cube_in", "cube_out", "cube_recv", "cube_send"]),
+    ("cube", &["cube_in", "cube_out", "cube_recv", "cube_send"]),
+    ("earth", &["cube_in", "cube_out", "cube_recv", "cube_send"]),
     (
         "hstore",
-        ["hstore_in", "hstore_out", "hstore_recv", "hstore_send"],
+        &["hstore_in", "hstore_out", "hstore_recv", "hstore_send"],
     ),
     (
         "lquery",
-        ["lquery_in", "lquery_out", "lquery_recv", "lquery_send"],
+        &["lquery_in", "lquery_out", "lquery_recv", "lquery_send"],
     ),
     (
         "ltree",
-        ["ltree_in", "ltree_out", "ltree_recv", "ltree_send"],
+        &["ltree_in", "ltree_out", "ltree_recv", "ltree_send"],
     ),
     (
         "vector",
-        ["vector_in", "vector_out", "vector_recv", "vector_send"],
+        &["vector_in", "vector_out", "vector_recv", "vector_send"],
     ),
     (
         "halfvec",
-        ["halfvec_in", "halfvec_out", "halfvec_recv", "halfvec_send"],
+        &["halfvec_in", "halfvec_out", "halfvec_recv", "halfvec_send"],
     ),
     (
         "sparsevec",
-        [
+        &[
             "sparsevec_in",
             "sparsevec_out",
             "sparsevec_recv",
             "sparsevec_send",
         ],
     ),
+    ("query_int", &["bqarr_in", "bqarr_out"]),
 ];
 const FIRST_OF_EXTENSION_TYPES: u32 = 16_240;
 
@@ -266,7 +267,10 @@ pub(super) fn of_extension_type(sql_type: &SqlType) -> [u32; 4] {
         .iter()
         .position(|(name, _)| *name == sql_type.internal_name());
     at.map_or([0; 4], |at| {
-        [0, 1, 2, 3].map(|which| FIRST_OF_EXTENSION_TYPES + 4 * at as u32 + which)
+        std::array::from_fn(|which| match which < EXTENSION_TYPES[at].1.len() {
+            true => FIRST_OF_EXTENSION_TYPES + (4 * at + which) as u32,
+            false => 0,
+        })
     })
 }
 

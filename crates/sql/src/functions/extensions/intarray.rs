@@ -2,6 +2,8 @@
 
 use crate::functions::define::*;
 use std::sync::Arc;
+use types::packed::Value;
+use types::packed::query_int::{QueryInt, Step};
 use types::{Array, Datum, Error, Result, SqlState, SqlType};
 
 pub(super) fn register(d: &mut Definitions<'_>) {
@@ -54,6 +56,23 @@ pub(super) fn register(d: &mut Definitions<'_>) {
     d.strict("op &(int4[], int4[]) int4[]", |_, args| {
         filtered(args, true)
     });
+    d.strict("op @@(int4[], query_int) bool", |_, args| {
+        satisfies(numbers(args, 0)?, &args[1])
+    });
+    d.strict("op ~~(query_int, int4[]) bool", |_, args| {
+        satisfies(numbers(args, 1)?, &args[0])
+    });
+}
+
+fn satisfies(numbers: Vec<i32>, query: &Datum) -> Result<Datum> {
+    let numbers = set(numbers);
+    let holds = QueryInt::unpack(query)?.fold(|step: Step<bool>| match step {
+        Step::Has(number) => numbers.binary_search(&number).is_ok(),
+        Step::Not(holds) => !holds,
+        Step::And(one, other) => one && other,
+        Step::Or(one, other) => one || other,
+    });
+    Ok(Datum::Bool(holds))
 }
 
 /// The elements of an argument; an integer is its own only one.
