@@ -377,7 +377,7 @@ async fn add_foreign_key(
     };
     refuse_duplicate(table, &name)?;
     for (from, to) in positions.iter().zip(&referenced_columns) {
-        check_key_types(&name, &table.columns[*from], &referenced.columns[*to])?;
+        check_key_types(d, &name, &table.columns[*from], &referenced.columns[*to]).await?;
     }
     let (on_delete, on_update) = (action(key.on_delete), action(key.on_update));
     if (positions.iter()).any(|at| table.columns[*at].generated.is_some()) {
@@ -510,13 +510,20 @@ pub(super) fn index_positions(index: &Index) -> Option<Vec<usize>> {
 }
 
 /// Whether the foreign key of this name can lead from one column to the other.
-pub(super) fn check_key_types(name: &str, from: &Column, to: &Column) -> Result<()> {
-    if are_converted(&from.sql_type, &to.sql_type) {
+pub(super) async fn check_key_types(
+    d: &DdlContext<'_>,
+    name: &str,
+    from: &Column,
+    to: &Column,
+) -> Result<()> {
+    let is_collated_alike = from.sql_type.collation() == to.sql_type.collation();
+    // Release 0.1 would look a text up by the key of the wrong collation.
+    if are_converted(&from.sql_type, &to.sql_type)
+        && (is_collated_alike || !d.may_meet_release_0_1().await?)
+    {
         return Ok(());
     }
-    if from.sql_type.collation() != to.sql_type.collation()
-        && keys_compare(&from.sql_type.uncollated(), &to.sql_type.uncollated())
-    {
+    if !is_collated_alike && keys_compare(&from.sql_type.uncollated(), &to.sql_type.uncollated()) {
         return Err(Error::unsupported(
             "a foreign key between columns of different collations",
         ));

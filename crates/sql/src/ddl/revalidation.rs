@@ -65,7 +65,7 @@ pub(super) async fn check(d: &mut DdlContext<'_>, columns: &[Replaced]) -> Resul
         };
         let parent = d.hold_table(key.referenced_table).await?;
         for (from, to) in key.columns.iter().zip(&key.referenced_columns) {
-            check_key_types(&key.name, &child.columns[*from], &parent.columns[*to])?;
+            check_key_types(d, &key.name, &child.columns[*from], &parent.columns[*to]).await?;
         }
         if has_other_values && !key.not_valid {
             validation::check_rows(d, &child, key.oid).await?;

@@ -1,10 +1,9 @@
 //! Foreign keys between types whose values are stored differently: from an integer to `numeric`, between `char` and other
-//! texts, between `date` and `timestamp`, between plain texts and those with COLLATE "C".
+//! texts, between `date` and `timestamp`, between texts of different deterministic collations.
 //!
 //! A value is looked for as the one value of the other type that equals it. There may be none, as for 1.5 among integers.
 
 use crate::catalog::descriptor::{ForeignKey, Table};
-use crate::catalog::locale::is_bytewise;
 use crate::functions::comparison::same;
 use std::borrow::Cow;
 use types::cast::{CastContext, cast};
@@ -21,7 +20,14 @@ pub fn are_converted(child: &SqlType, parent: &SqlType) -> bool {
             | (Text | Varchar(_), Char(_))
             | (Date, Timestamp(_))
             | (Timestamp(_), Date)
-    ) || child.collation() != parent.collation() && is_bytewise(child) && is_bytewise(parent)
+    ) || child.collation() != parent.collation()
+        && is_equal_by_bytes(child)
+        && is_equal_by_bytes(parent)
+}
+
+fn is_equal_by_bytes(sql_type: &SqlType) -> bool {
+    matches!(sql_type.uncollated(), SqlType::Text | SqlType::Varchar(_))
+        && sql_type.collation().is_none_or(|it| it.is_deterministic)
 }
 
 /// What ON UPDATE CASCADE gives a child's column. Types that compare as they are may still differ in width, length or scale.
