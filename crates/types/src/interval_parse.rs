@@ -181,6 +181,15 @@ impl<'a> Scanner<'a> {
         self.take(|b| b.is_ascii_digit())
     }
 
+    /// Behind `01:30` or `1-2`, whose form tells their units, one may be written all the same.
+    fn skip_unit(&mut self) {
+        self.skip_space();
+        let before = self.at;
+        if unit(self.take(|b| b.is_ascii_alphabetic())).is_none() {
+            self.at = before;
+        }
+    }
+
     /// A sign, which may stand apart from its number.
     fn sign(&mut self) -> Option<bool> {
         let negative = match self.peek() {
@@ -252,7 +261,10 @@ fn scan(lower: &str) -> Result<Interval, Refusal> {
         let negative = s.sign().unwrap_or(false);
         let amount = s.amount(negative)?;
         match s.peek() {
-            Some(b':') => scan_clock(amount, &mut s, &mut sum)?,
+            Some(b':') => {
+                scan_clock(amount, &mut s, &mut sum)?;
+                s.skip_unit();
+            }
             Some(b'-') if amount.fraction == 0.0 => {
                 // The SQL standard's years-months.
                 s.at += 1;
@@ -267,6 +279,7 @@ fn scan(lower: &str) -> Result<Interval, Refusal> {
                 }
                 sum.add(amount, Unit::Months(12));
                 sum.months += if negative { -months } else { months };
+                s.skip_unit();
             }
             _ => {
                 s.skip_space();

@@ -58,7 +58,8 @@ pub struct Parameter {
 #[derive(Clone, Debug, PartialEq)]
 pub enum RoutineOption {
     Language(String),
-    Body(String),
+    /// A source, or a library and a symbol in it.
+    Body(String, Option<String>),
     /// `RETURN expression`, or the statements within `BEGIN ATOMIC … END`.
     StandardBody(String),
     Volatility(Volatility),
@@ -225,7 +226,9 @@ impl Parser<'_> {
                 .push(if let Some(language) = self.language()? {
                     RoutineOption::Language(language)
                 } else if self.eat(K::As) {
-                    RoutineOption::Body(self.list(Self::string)?.remove(0))
+                    let source = self.string()?;
+                    let symbol = self.eat(Symbol::Comma).then(|| self.string());
+                    RoutineOption::Body(source, symbol.transpose()?)
                 } else if self.at_any(&[K::Return, K::Begin]) {
                     RoutineOption::StandardBody(self.standard_body()?)
                 } else {

@@ -6,7 +6,7 @@ use crate::names::LABELS;
 use crate::parser::Parser;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
-    Distinct, Expr, GroupByExpr, Select, SelectFlavor, SelectInto, SelectItem,
+    AccessExpr, Distinct, Expr, GroupByExpr, Select, SelectFlavor, SelectInto, SelectItem,
     SelectItemQualifiedWildcardKind, WildcardAdditionalOptions,
 };
 use types::{Error, Result, SqlState};
@@ -25,6 +25,12 @@ pub fn grouping_items(items: &[Expr]) -> (bool, &[Expr]) {
         [first, rest @ ..] if crate::words_of(first) == Some(DISTINCT) => (true, rest),
         all => (false, all),
     }
+}
+
+/// `(row).*`
+fn ends_in_star(expr: &Expr) -> bool {
+    matches!(expr, Expr::CompoundFieldAccess { access_chain, .. }
+        if matches!(access_chain.last(), Some(AccessExpr::Dot(Expr::Wildcard(_)))))
 }
 
 /// Takes the empty set out of a printed GROUP BY DISTINCT.
@@ -137,15 +143,7 @@ impl Parser<'_> {
             if p.eat(Symbol::Star) {
                 return Ok(SelectItem::Wildcard(WildcardAdditionalOptions::default()));
             }
-            let expr = match p.expression()? {
-                Expr::QualifiedWildcard(name, _) => {
-                    return Ok(SelectItem::QualifiedWildcard(
-                        SelectItemQualifiedWildcardKind::ObjectName(name),
-                        WildcardAdditionalOptions::default(),
-                    ));
-                }
-                other => other,
-            };
+            let expr = p.expression()?;
             let labelled = match p.peek().kind {
                 TokenKind::Keyword(K::As) => {
                     p.next();
@@ -154,12 +152,17 @@ impl Parser<'_> {
                 TokenKind::Keyword(keyword) => keyword.is_bare_label(),
                 _ => p.is_name(0, LABELS),
             };
-            Ok(match labelled {
-                true => SelectItem::ExprWithAlias {
-                    expr,
-                    alias: p.label()?,
-                },
-                false => SelectItem::UnnamedExpr(expr),
+            let alias = labelled.then(|| p.label()).transpose()?;
+            Ok(match (expr, alias) {
+                // The label of a star names nothing.
+                (Expr::QualifiedWildcard(name, _), _) => SelectItem::QualifiedWildcard(
+                    SelectItemQualifiedWildcardKind::ObjectName(name),
+                    WildcardAdditionalOptions::default(),
+                ),
+                (expr, Some(alias)) if !ends_in_star(&expr) => {
+                    SelectItem::ExprWithAlias { expr, alias }
+                }
+                (expr, _) => SelectItem::UnnamedExpr(expr),
             })
         })
     }

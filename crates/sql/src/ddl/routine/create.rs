@@ -42,7 +42,7 @@ pub(in crate::ddl) async fn create(
     if let Some(extension) = extension {
         (routine.language, routine.body) = (Language::Internal, extension.into());
     } else if create.kind != RoutineKind::Aggregate {
-        (routine.language, routine.body) = body(&create.options)?;
+        (routine.language, routine.body) = body(d, create)?;
     }
     create
         .parameters
@@ -101,17 +101,19 @@ pub(in crate::ddl) async fn create(
     Ok(())
 }
 
-fn body(options: &[RoutineOption]) -> Result<(Language, String)> {
+fn body(d: &mut DdlContext<'_>, create: &CreateRoutine) -> Result<(Language, String)> {
     let (mut language, mut bodies) = (None, Vec::new());
-    for option in options {
+    for option in &create.options {
         match option {
             RoutineOption::Language(name) => language = Some(name.to_lowercase()),
-            RoutineOption::Body(body) => bodies.push((false, body.clone())),
-            RoutineOption::StandardBody(body) => bodies.push((true, body.clone())),
+            RoutineOption::Body(body, symbol) => {
+                bodies.push((false, body.clone(), symbol.as_deref()))
+            }
+            RoutineOption::StandardBody(body) => bodies.push((true, body.clone(), None)),
             _ => {}
         }
     }
-    let (is_standard, body) = bodies
+    let (is_standard, body, symbol) = bodies
         .pop()
         .ok_or_else(|| invalid("no function body specified"))?;
     match (language.as_deref(), is_standard) {
@@ -123,6 +125,16 @@ fn body(options: &[RoutineOption]) -> Result<(Language, String)> {
         (None, _) => Err(invalid("no language specified")),
         (Some("sql"), _) => Ok((Language::Sql, body)),
         (Some("plpgsql"), _) => Ok((Language::Plpgsql, body)),
+        (Some(other @ ("c" | "internal")), _) if !d.is_superuser() => Err(Error::new(
+            SqlState::INSUFFICIENT_PRIVILEGE,
+            format!("permission denied for language {other}"),
+        )),
+        (Some("c"), _)
+            if body.trim_start_matches("$libdir/") == "unaccent"
+                && symbol == Some("unaccent_dict") =>
+        {
+            Ok((Language::Sql, unaccent_body(d, create.parameters.len())?))
+        }
         (Some(other @ ("c" | "internal")), _) => {
             Err(Error::unsupported(format!("language \"{other}\"")))
         }
@@ -132,6 +144,25 @@ fn body(options: &[RoutineOption]) -> Result<(Language, String)> {
         )
         .hint("Functions can be written in sql and plpgsql.")),
     }
+}
+
+/// `unaccent` is only stable. To index it, schemas commonly declare its function in C once more, as immutable.
+fn unaccent_body(d: &mut DdlContext<'_>, parameters: usize) -> Result<String> {
+    let extension = d
+        .catalog
+        .extension_by_name(d.database, "unaccent")
+        .ok_or_else(|| Error::unsupported("the library of unaccent without its extension"))?;
+    let schema = d
+        .catalog
+        .schema(extension.schema)
+        .map_or("pg_catalog", |it| it.name.as_str());
+    let arguments = if parameters == 1 { "$1" } else { "$1, $2" };
+    let body = format!(
+        "SELECT {}.unaccent({arguments})",
+        crate::ddl::quote_ident(schema)
+    );
+    d.notice("the function is kept in language sql, as a call of unaccent");
+    Ok(body)
 }
 
 fn add_parameter(
