@@ -111,7 +111,7 @@ pub(super) async fn create_view(
     let mut view = match old {
         Some(old) => {
             d.must_own(old.owner, "view", &name)?;
-            check_replacement(&old, &columns)?;
+            check_replacement(d, &old, &columns)?;
             let mut changed = (*old).clone();
             changed.version += 1;
             changed.columns = columns;
@@ -217,18 +217,29 @@ pub(super) fn check_options(d: &DdlContext<'_>, view: &View) -> Result<()> {
 }
 
 /// A view may only grow at its end (42P16).
-fn check_replacement(old: &View, columns: &[(String, SqlType)]) -> Result<()> {
+fn check_replacement(d: &DdlContext<'_>, old: &View, columns: &[(String, SqlType)]) -> Result<()> {
     let refuse = |message: String| Err(Error::new(SqlState::INVALID_TABLE_DEFINITION, message));
     if columns.len() < old.columns.len() {
         return refuse("cannot drop columns from view".into());
     }
-    for ((old_name, old_type), (name, sql_type)) in old.columns.iter().zip(columns) {
+    // An earlier version may have stored other modifiers for the same query.
+    let present = std::cell::LazyCell::new(|| {
+        let query = crate::query::select::parse_query(&old.query);
+        (query.and_then(|it| d.analyser.query(d.catalog, &it))).unwrap_or_default()
+    });
+    for (at, ((old_name, old_type), (name, sql_type))) in
+        old.columns.iter().zip(columns).enumerate()
+    {
         if old_name != name {
             return refuse(format!(
                 "cannot change name of view column \"{old_name}\" to \"{name}\""
             ));
         }
-        if old_type != sql_type {
+        let is_as_before = || {
+            old_type.same_base(sql_type)
+                && present.get(at).is_some_and(|it| it.sql_type == *sql_type)
+        };
+        if old_type != sql_type && !is_as_before() {
             return refuse(format!(
                 "cannot change data type of view column \"{name}\" from {} to {}",
                 old_type.name(),

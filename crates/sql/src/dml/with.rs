@@ -290,6 +290,15 @@ fn plan_body(
 }
 
 impl WithPlan {
+    /// The statement proper, unless it is a change.
+    pub fn main_query(&self) -> Option<&AnalyzedQuery> {
+        match &self.main {
+            Main::Query(query) => Some(query),
+            Main::Lock(locks) => Some(&locks.analyzed),
+            Main::Change(_) => None,
+        }
+    }
+
     /// The keys that are locked in KeyShare while rows of the targets are written, or rows of other tables locked.
     pub fn lock_keys(&self) -> impl Iterator<Item = &[u8]> {
         let main = match &self.main {

@@ -48,7 +48,7 @@ pub(crate) struct OutputColumn {
     /// In the plan; unique and unqualified.
     pub internal: String,
     pub ty: SqlType,
-    /// The type's modifier was declared, not derived.
+    /// The type's modifier was declared, not derived: see [`super::modifiers`].
     pub declared_modifier: bool,
     pub table: u32,
     pub attribute: i16,
@@ -57,9 +57,9 @@ pub(crate) struct OutputColumn {
 impl OutputColumn {
     /// The type without modifiers that only bound a computed value.
     pub fn shown_type(&self) -> SqlType {
-        match &self.ty {
-            SqlType::Numeric(Some(_)) if !self.declared_modifier => SqlType::Numeric(None),
-            other => other.clone(),
+        match self.declared_modifier {
+            true => self.ty.clone(),
+            false => self.ty.without_typmod(),
         }
     }
 }
@@ -115,6 +115,7 @@ pub(crate) struct Binder<'p> {
     pub operands: Vec<super::collations::Derived>,
     /// While a subquery that locks rows is bound for a call.
     pub(super) names_met: Option<super::locking_calls::NamesMet>,
+    pub(super) subquery_modifiers: super::modifiers::SubqueryModifiers,
     pub(super) witnesses: super::presence::Witnesses,
     pub(super) bodies: super::routine_bodies::Bodies,
     depth: usize,
@@ -164,6 +165,7 @@ impl<'p> Binder<'p> {
             moved_out: Vec::new(),
             operands: Vec::new(),
             names_met: None,
+            subquery_modifiers: Default::default(),
             witnesses: Default::default(),
             bodies: Default::default(),
             depth: 0,
@@ -315,6 +317,20 @@ impl<'p> Binder<'p> {
         let number: usize = parameter.id.trim_start_matches('$').parse().ok()?;
         let declared = self.parameters.get(number.checked_sub(1)?)?;
         declared.is_none().then_some(number)
+    }
+
+    /// The same of an expression that is not bound yet.
+    pub(super) fn untyped_parameter(&self, expr: &ast::Expr) -> Option<usize> {
+        let ast::Expr::Value(ast::ValueWithSpan {
+            value: ast::Value::Placeholder(text),
+            ..
+        }) = expr
+        else {
+            return None;
+        };
+        let number: usize = text.strip_prefix('$')?.parse().ok()?;
+        let declared = self.parameters.get(number.checked_sub(1)?);
+        declared.is_none_or(Option::is_none).then_some(number)
     }
 
     /// The value converted to `to`, which the caller has found to be allowed. Unknown literals are

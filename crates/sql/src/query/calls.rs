@@ -458,6 +458,7 @@ impl Binder<'_> {
         let [column] = bound.columns.as_slice() else {
             return Err(Error::syntax("subquery must return only one column"));
         };
+        self.subquery_modifiers.note(query, &bound);
         let nested = column
             .ty
             .is_array()

@@ -178,11 +178,8 @@ impl Binder<'_> {
             .visible
             .iter()
             .find(|column| column.value.expr == value.expr)?;
-        let table = self.planner.catalog.table(column.table)?;
-        table
-            .columns
-            .get(usize::try_from(column.attribute - 1).ok()?)?
-            .domain
+        let (domain, _) = (self.planner.catalog).column_domain(column.table, column.attribute)?;
+        Some(domain)
     }
 
     fn rules(

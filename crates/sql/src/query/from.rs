@@ -341,9 +341,11 @@ impl Binder<'_> {
             self.permission.uses(&equal.expr)?;
             conditions.push(equal.expr);
             let common = super::coerce::common_type([&l.value.ty, &r.value.ty], "JOIN/USING")?;
+            let declared_modifier = l.declares(&common) && r.declares(&common);
             merged.push(match kind {
                 JoinType::Right => Visible {
                     value: self.coerce(r.value.clone(), &common, false)?,
+                    declared_modifier,
                     ..r
                 },
                 JoinType::Full => {
@@ -353,7 +355,7 @@ impl Binder<'_> {
                     Visible {
                         name: name.clone(),
                         value: Typed::new(value, common),
-                        declared_modifier: l.declared_modifier && r.declared_modifier,
+                        declared_modifier,
                         table: 0,
                         attribute: 0,
                         hidden: l.hidden && r.hidden,
@@ -361,6 +363,7 @@ impl Binder<'_> {
                 }
                 _ => Visible {
                     value: self.coerce(l.value.clone(), &common, false)?,
+                    declared_modifier,
                     ..l
                 },
             });

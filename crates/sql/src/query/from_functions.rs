@@ -169,6 +169,9 @@ impl Binder<'_> {
         }
         let plan = builder.build().map_err(from_datafusion)?;
         let aliases = column_aliases(alias, &shown, columns.len())?;
+        let is_defined = returned.is_some()
+            || alias.is_some_and(|it| it.columns.iter().any(|it| it.data_type.is_some()));
+        let has_fields = has_records || name != "unnest";
         let columns = columns
             .into_iter()
             .enumerate()
@@ -181,8 +184,9 @@ impl Binder<'_> {
                 Visible {
                     hidden: false,
                     name: aliases.get(i).cloned().unwrap_or(name),
+                    declared_modifier: is_defined
+                        || has_fields && !super::modifiers::may_be_derived(&ty),
                     value: Typed::new(Expr::Column(column), ty),
-                    declared_modifier: false,
                     table: 0,
                     attribute: 0,
                 }

@@ -358,6 +358,10 @@ impl Binder<'_> {
         }
         let declared: Vec<String> = view.columns.iter().map(|(name, _)| name.clone()).collect();
         rename(&mut bound.columns, &declared, &view.name)?;
+        // A client that looked up the table's column would take its NOT NULL and its keys for the view's.
+        for (column, attribute) in bound.columns.iter_mut().take(declared.len()).zip(1..) {
+            (column.table, column.attribute) = (view.oid, attribute);
+        }
         let mut factor = self.derived(bound, &shown, alias, false)?;
         let newer = self.known_columns(view.oid).min(declared.len())..declared.len();
         // One that is found by qualified names only has none.

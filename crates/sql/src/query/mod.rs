@@ -93,6 +93,7 @@ pub(crate) mod maybe_null;
 mod measured;
 pub(crate) mod memory;
 pub(crate) mod missing;
+mod modifiers;
 mod named_arguments;
 pub mod names;
 pub(crate) mod nested;

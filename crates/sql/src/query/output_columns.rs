@@ -51,9 +51,7 @@ impl Binder<'_> {
             let typed = self.coerce(Typed::new(source, column.ty.clone()), ty, false)?;
             let expr = one_of_several(cast_expr(typed.expr, &typed.ty, ty, false), ty);
             exprs.push(expr.alias(column.internal.clone()));
-            if column.ty != *ty {
-                column.declared_modifier = false;
-            }
+            column.declared_modifier &= column.ty.typmod() == ty.typmod();
             column.ty = ty.clone();
         }
         let plan = LogicalPlanBuilder::from(bound.plan)

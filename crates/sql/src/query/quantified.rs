@@ -34,6 +34,7 @@ impl Binder<'_> {
     ) -> Result<(Subquery, Vec<SqlType>)> {
         let bound = self.expression_query(query, site.scope)?;
         let bound = self.settle_unknowns(bound)?;
+        self.subquery_modifiers.note(query, &bound);
         let types = bound.columns.iter().map(|c| c.ty.clone()).collect();
         Ok((subquery_of(bound.plan), types))
     }

@@ -119,6 +119,9 @@ impl Binder<'_> {
         for (number, column) in shown.iter().enumerate() {
             columns.push(super::binder::OutputColumn {
                 internal: format!("returned#{number}"),
+                declared_modifier: true,
+                table: column.table,
+                attribute: column.attribute,
                 ..output(column.name.clone(), column.sql_type.clone())
             });
         }

@@ -88,6 +88,14 @@ impl Binder<'_> {
         let locked = self.permission.lock(locks);
         let (mut plan, mut scope) = self.from(&select.from, parent)?;
         self.permission.locked = locked;
+        let of_change = ChangeList::of(select);
+        let mut keys = WrittenKeys::of(select, order);
+        let mut early_items = None;
+        if of_change.is_none() && self.shares_untyped_parameter(select) {
+            (scope.aggregates, scope.keys) = (true, keys);
+            early_items = Some(self.items(&select.projection, &scope, None)?);
+            (scope.aggregates, keys) = (false, std::mem::take(&mut scope.keys));
+        }
         if let Some(condition) = &select.selection {
             let filter = self.condition(condition, &Site::plain(&scope, "WHERE"), "WHERE")?;
             if (self.has_effects || self.locks_by_calls) && super::in_order::is_acting(&filter) {
@@ -98,11 +106,11 @@ impl Binder<'_> {
                 .and_then(|b| b.build())
                 .map_err(from_datafusion)?;
         }
-        let of_change = ChangeList::of(select);
-        scope.aggregates = of_change.is_none();
-        scope.keys = WrittenKeys::of(select, order);
-        let scope = scope;
-        let mut items = self.items(&select.projection, &scope, of_change)?;
+        (scope.aggregates, scope.keys) = (of_change.is_none(), keys);
+        let mut items = match early_items {
+            Some(items) => self.with_parameter_types(items)?,
+            None => self.items(&select.projection, &scope, of_change)?,
+        };
         let ctids = Vec::from_iter((0..items.len()).filter(|at| self.is_ctid(&items[*at].value)));
         let full = Site {
             scope: &scope,

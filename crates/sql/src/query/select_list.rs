@@ -1,12 +1,14 @@
 //! The select list: items, stars, and where a plain column comes from.
 
-use super::binder::{Binder, unnested};
+use super::binder::Binder;
 use super::expressions::Site;
 use super::names::{fold, output_name};
 use super::scope::{Scope, Typed};
 use datafusion::logical_expr::Expr;
 use sqlparser::ast;
-use types::{Error, Result, SqlState, SqlType};
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+use types::{Error, Result, SqlState};
 
 /// Most items of a select list: PostgreSQL's number (`MaxTupleAttributeNumber`). Work on a plan grows
 /// faster than its columns.
@@ -119,28 +121,48 @@ impl Binder<'_> {
         Ok(items)
     }
 
+    /// Whether the select list and WHERE name the same parameter, which has no type yet. Its first use gives it one, so the list is
+    /// then bound first, as in PostgreSQL. Otherwise the clauses are bound in the order in which they run.
+    pub(super) fn shares_untyped_parameter(&self, select: &ast::Select) -> bool {
+        let Some(condition) = &select.selection else {
+            return false;
+        };
+        let mut listed = BTreeSet::new();
+        let _ = syntax::walk::expressions(&select.projection, |expr| {
+            listed.extend(self.untyped_parameter(expr));
+            ControlFlow::<()>::Continue(())
+        });
+        let find = |expr: &ast::Expr| match self.untyped_parameter(expr) {
+            Some(number) if listed.contains(&number) => ControlFlow::Break(()),
+            _ => ControlFlow::Continue(()),
+        };
+        !listed.is_empty() && syntax::walk::expressions(condition, find).is_break()
+    }
+
+    /// Items that are just a parameter take the type that it has got since they were bound.
+    pub(super) fn with_parameter_types(&mut self, mut items: Vec<Item>) -> Result<Vec<Item>> {
+        for item in items.iter_mut().filter(|it| it.value.is_unknown()) {
+            if let Expr::Placeholder(parameter) = &item.value.expr {
+                item.value = self.parameter(&parameter.id)?;
+            }
+        }
+        Ok(items)
+    }
+
     fn item(&mut self, expr: &ast::Expr, name: String, site: &Site<'_>) -> Result<Item> {
         let value = self.expr(expr, site)?;
         // A plain column brings its origin along.
         let origin = match &value.expr {
-            Expr::Column(_) => site
-                .scope
-                .relations
-                .iter()
-                .flat_map(|r| &r.columns)
-                .find(|v| v.value.expr == value.expr)
-                .map(|v| (v.table, v.attribute, v.declared_modifier)),
+            Expr::Column(_) => (site.scope.relations.iter().flat_map(|it| &it.columns))
+                .find(|it| it.value.expr == value.expr && it.value.ty == value.ty)
+                .map(|it| (it.table, it.attribute)),
+            Expr::OuterReferenceColumn(..) => {
+                super::modifiers::named_column(expr, site.scope).map(|it| (it.table, it.attribute))
+            }
             _ => None,
         };
-        let (table, attribute, of_column) = origin.unwrap_or((0, 0, false));
-        let declared_modifier = match unnested(expr) {
-            // `x::numeric` has none, though what comes of it may be known to have two digits behind the point.
-            ast::Expr::Cast { data_type, .. } => !matches!(
-                SqlType::parse(&data_type.to_string()),
-                Ok(SqlType::Numeric(None))
-            ),
-            _ => of_column,
-        };
+        let (table, attribute) = origin.unwrap_or_default();
+        let declared_modifier = self.declares(expr, &value.ty, site.scope);
         Ok(Item {
             value,
             name,

@@ -107,7 +107,8 @@ impl Binder<'_> {
             parts.push(self.coerce_columns(next, &common)?);
         }
         let mut columns = parts[0].columns.clone();
-        for column in &mut columns {
+        for (at, column) in columns.iter_mut().enumerate() {
+            column.declared_modifier = parts.iter().all(|it| it.columns[at].declared_modifier);
             column.table = 0;
             column.attribute = 0;
         }
@@ -170,7 +171,10 @@ impl Binder<'_> {
         let mut columns = Vec::with_capacity(width);
         for index in 0..width {
             let ty = common_type(rows.iter().map(|row| &row[index].ty), "VALUES")?;
-            columns.push(output(format!("column{}", index + 1), ty));
+            let mut column = output(format!("column{}", index + 1), ty);
+            column.declared_modifier = (values.rows.iter())
+                .all(|row| self.declares(&row.content[index], &column.ty, &scope));
+            columns.push(column);
         }
         let mut exprs = Vec::with_capacity(rows.len());
         for row in rows {

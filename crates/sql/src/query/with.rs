@@ -157,6 +157,9 @@ impl Binder<'_> {
         let shown: Vec<SqlType> = start.columns.iter().map(|c| c.shown_type()).collect();
         let mut start = self.coerce_columns(start, &shown)?;
         rename(&mut start.columns, aliases, name)?;
+        for column in &mut start.columns {
+            (column.table, column.attribute) = (0, 0);
+        }
         let mut right = Cow::Borrowed(&**right);
         let added = traversal.map(|it| Added::new(it, name, &start.columns));
         let added = added.transpose()?;

@@ -71,8 +71,8 @@ impl Session {
                 _ => prepared,
             };
             Box::pin(self.measure(whole, &params, options, &mut explanation)).await?;
-        } else if let (Plan::Query { analyzed, .. }, true, ExplainFormat::Json) =
-            (&prepared.plan, options.verbose, options.format)
+        } else if let (Some(analyzed), true, ExplainFormat::Json) =
+            (main_query(&prepared.plan), options.verbose, options.format)
         {
             let columns = analyzed.columns.iter().enumerate();
             let columns =
@@ -273,5 +273,13 @@ impl Session {
         });
         explanation.nanos = Some(nanos);
         Ok(())
+    }
+}
+
+fn main_query(plan: &Plan) -> Option<&AnalyzedQuery> {
+    match plan {
+        Plan::Query { analyzed, .. } => Some(analyzed),
+        Plan::With(parts) => parts.main_query(),
+        _ => None,
     }
 }
