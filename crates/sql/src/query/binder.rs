@@ -118,6 +118,8 @@ pub(crate) struct Binder<'p> {
     pub(super) subquery_modifiers: super::modifiers::SubqueryModifiers,
     pub(super) witnesses: super::presence::Witnesses,
     pub(super) bodies: super::routine_bodies::Bodies,
+    /// How many BETWEENs have been met, which tells whether one lies within another.
+    pub(super) betweens: usize,
     depth: usize,
 }
 
@@ -168,6 +170,7 @@ impl<'p> Binder<'p> {
             subquery_modifiers: Default::default(),
             witnesses: Default::default(),
             bodies: Default::default(),
+            betweens: 0,
             depth: 0,
         }
     }

@@ -2,7 +2,8 @@
 //!
 //! BETWEEN, NULLIF, COALESCE and `CASE value WHEN` are bound as comparisons and CASEs with copies of an operand: those are what
 //! indexes and DataFusion's kernels know. But copies within copies double with each level. So where the operand [`is_large`], it
-//! becomes the argument of a function that is made for this place, a [`Formula`], which is evaluated row by row.
+//! becomes the argument of a function that is made for this place, a [`Formula`], which is evaluated row by row. BETWEEN does so
+//! only around another BETWEEN, or if its operand is too large to be copied at all.
 
 use super::binder::Binder;
 use super::errors::{external, from_datafusion};

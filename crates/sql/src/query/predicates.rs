@@ -7,6 +7,7 @@ use super::expressions::{Site, balanced, binary_expr};
 use super::names::object_name;
 use super::overload::undefined_operator;
 use super::scope::Typed;
+use super::subexpressions::check_repeatable;
 use datafusion::logical_expr::expr::{InList, Like};
 use datafusion::logical_expr::{Expr, Operator};
 use datafusion::scalar::ScalarValue;
@@ -71,6 +72,8 @@ impl Binder<'_> {
         high: &ast::Expr,
         site: &Site<'_>,
     ) -> Result<Typed> {
+        self.betweens += 1;
+        let number = self.betweens;
         let symmetric = symmetric_bound(low);
         let operands = [value, symmetric.unwrap_or(low), high];
         // Three rows are compared field by field; other values count as rows of one field.
@@ -93,8 +96,7 @@ impl Binder<'_> {
         } else {
             width
         };
-        let name = if negated { "not between" } else { "between" };
-        self.repeating(name, operands, copied, &|binder, mut value| {
+        let build = |binder: &mut Self, mut value: Vec<Typed>| {
             let (high, low) = (value.split_off(2 * width), value.split_off(width));
             let [low, high] =
                 [low, high].map(|bound| Vec::from_iter(value.iter().cloned().zip(bound)));
@@ -105,7 +107,14 @@ impl Binder<'_> {
                 expr = binary_expr(expr, joint, turned);
             }
             Ok(Typed::new(expr, SqlType::Bool))
-        })
+        };
+        // The innermost stays two comparisons: indexes know those, and the first may spare the second.
+        let fits = |it: &Typed| check_repeatable(&it.expr).is_ok();
+        if self.betweens == number && operands[..copied].iter().all(fits) {
+            return build(self, operands);
+        }
+        let name = if negated { "not between" } else { "between" };
+        self.repeating(name, operands, copied, &build)
     }
 
     /// `low` and `high` pair each field of the value with that of a bound.
