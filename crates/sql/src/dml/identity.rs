@@ -4,6 +4,7 @@
 
 use crate::catalog::descriptor::Table;
 use crate::query::ROW_KEY;
+use crate::query::names::fold;
 use crate::query::permission::Mark;
 use crate::table_codec::{Access, TableCodec};
 use sqlparser::ast;
@@ -38,7 +39,7 @@ impl RowIdentity {
             Some(key) => {
                 let region = table.region_column().filter(|it| !key.columns.contains(it));
                 let columns = key.columns.iter().chain(&region);
-                columns.for_each(|position| show(&table.columns[*position].name));
+                columns.for_each(|position| show(&name_in(relation, table, *position)));
             }
             None => {
                 Mark::Keys.put_on(relation);
@@ -82,4 +83,15 @@ impl RowIdentity {
             values => Some(Key::from(self.codec.row_key_of(values))),
         }
     }
+}
+
+/// What a FROM item calls a column of its table.
+fn name_in(relation: &ast::TableFactor, table: &Table, position: usize) -> String {
+    if let ast::TableFactor::Table { alias, .. } = relation
+        && let Some(at) = table.shown_columns().position(|(own, _)| own == position)
+        && let Some(column) = alias.as_ref().and_then(|it| it.columns.get(at))
+    {
+        return fold(&column.name);
+    }
+    table.columns[position].name.clone()
 }

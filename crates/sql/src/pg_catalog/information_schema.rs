@@ -574,9 +574,9 @@ pub fn check_constraints(ctx: &StatementContext) -> Result<Vec<Row>> {
     Ok(out.rows)
 }
 
-pub fn views(ctx: &StatementContext) -> Result<Vec<Row>> {
+pub fn views(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "views")?;
-    for view in shown_views(&Listing::all(ctx)) {
+    for view in shown_views(ctx) {
         let is_simple = updatable_columns(&ctx.catalog, view).contains(&true);
         let takes = |event| is_simple || is_replaced(view, event, false);
         let by_trigger = |event| yes_no(has_instead_trigger(view, event));

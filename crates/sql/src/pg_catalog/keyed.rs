@@ -96,6 +96,16 @@ const KEYED: &[Keyed] = &[
         ],
     },
     Keyed {
+        name: "pg_views",
+        rows: server::pg_views,
+        keys: &[("viewname", Key::RelationName)],
+    },
+    Keyed {
+        name: "views",
+        rows: information_schema::views,
+        keys: &[("table_name", Key::RelationName)],
+    },
+    Keyed {
         name: "tables",
         rows: information_schema::tables,
         keys: &[("table_name", Key::RelationName)],

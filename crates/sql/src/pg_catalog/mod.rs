@@ -307,7 +307,6 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
         session::pg_prepared_statements,
     ),
     ("pg_catalog", "pg_cursors", session::pg_cursors),
-    ("pg_catalog", "pg_views", server::pg_views),
     ("pg_catalog", "pg_matviews", relations::pg_matviews),
     ("pg_catalog", "pg_sequences", server::pg_sequences),
     (
@@ -343,7 +342,6 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
         domains::domain_constraints,
     ),
     ("information_schema", "attributes", domains::attributes),
-    ("information_schema", "views", information_schema::views),
     ("information_schema", "view_table_usage", usage::view_tables),
     (
         "information_schema",

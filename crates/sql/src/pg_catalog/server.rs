@@ -236,9 +236,9 @@ pub fn pg_indexes(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     Ok(out.rows)
 }
 
-pub fn pg_views(ctx: &StatementContext) -> Result<Vec<Row>> {
+pub fn pg_views(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_views")?;
-    for view in ctx.catalog.plain_views(database(ctx)) {
+    for view in ctx.plain_views() {
         out.push(&[
             ("schemaname", text(&schema_name(&ctx.catalog, view.schema))),
             ("viewname", text(&view.name)),

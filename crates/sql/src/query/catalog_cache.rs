@@ -37,11 +37,13 @@ const KEPT: &[&str] = &[
     "pg_description",
     "pg_index",
     "pg_indexes",
+    "pg_matviews",
     "pg_proc",
     "pg_sequence",
     "pg_tables",
     "pg_trigger",
     "pg_type",
+    "pg_views",
 ];
 /// Of all kept rows: enough for some ten thousand tables.
 const MAX_BYTES: usize = 64 << 20;

@@ -2,8 +2,10 @@
 //!
 //! Only the planner knows which words mean a column. So the column gets a twin that is called [`PROBE`], and each word in turn is
 //! replaced by that name. The word means the column if the planner misses the name without the twin, and with it finds all names in the
-//! relations in which it found them before. The same comparison checks the new text after a renaming.
+//! relations in which it found them before. The same comparison checks the new text after a renaming. Where that fails, the
+//! column keeps its old name as an alias (`body_aliases`), and the other words are qualified.
 
+use super::body_aliases::{self, Item, with_aliases};
 use super::create::check_body;
 use super::dependents::shown;
 use super::standard_body::{Forms, keep_name, target_of};
@@ -13,15 +15,13 @@ use crate::catalog::routines::{Language, Routine};
 use crate::catalog::row_types::row_type_oid;
 use crate::ddl::drop::Plan;
 use crate::ddl::rule::columns::width;
-use crate::ddl::view::quoted_ident;
 use crate::ddl::view_text::PROBE;
 use crate::ddl::{DdlContext, quote_ident};
-use crate::query::names::output_name;
+use crate::query::type_names::mentions;
 use datafusion::logical_expr::Expr;
 use parking_lot::Mutex;
-use sqlparser::ast::{self, SelectItem, VisitorMut};
+use sqlparser::ast;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
 use std::sync::Arc;
 use syntax::lexer::{Token, TokenKind, tokenize};
 use txn::kv::LockMode;
@@ -32,13 +32,18 @@ pub(in crate::ddl) async fn follow(d: &mut DdlContext<'_>, before: &Arc<Catalog>
     let now = Arc::clone(d.catalog);
     // By the old name and the new one.
     let mut changed: BTreeMap<_, Vec<ObjectId>> = BTreeMap::new();
+    let mut reshaped = Vec::new();
     for oid in d
         .changed_since(before)
         .into_iter()
         .filter(|it| now.relation(*it).is_some())
     {
         let names = BTreeMap::from_iter(now.column_names(oid));
-        for (position, old) in before.column_names(oid) {
+        let known = before.column_names(oid);
+        if !known.is_empty() && !names.keys().eq(known.iter().map(|it| &it.0)) {
+            reshaped.push(oid);
+        }
+        for (position, old) in known {
             let new = names.get(&position).copied();
             if new != Some(old) {
                 changed.entry((old, new)).or_default().push(oid);
@@ -61,7 +66,7 @@ pub(in crate::ddl) async fn follow(d: &mut DdlContext<'_>, before: &Arc<Catalog>
             plan.execute(d, &what, cascade).await?;
         }
     }
-    Ok(())
+    body_aliases::follow(d, before, &reshaped).await
 }
 
 /// 0A000 if a body uses the column, in this table or in one below it.
@@ -112,6 +117,7 @@ pub(super) fn plan(
     let source = |(_, value): (String, Expr)| {
         let column = match &value {
             Expr::OuterReferenceColumn(_, column) => column,
+            other if other.contains_outer() => return Some((None, true)),
             other => other.column_refs().into_iter().min()?,
         };
         Some((
@@ -128,30 +134,84 @@ pub(super) fn plan(
 
 async fn rename(d: &mut DdlContext<'_>, column: &Wanted<'_>, new: &str) -> Result<()> {
     let (names, mut renamed) = ([column.name, new], Vec::new());
+    let holds = |d: &DdlContext<'_>, routine: &Routine, before: &[Source]| matches!(plan(d, d.catalog, routine, &names), (now, None) if now == before);
     for known in column.routines(d) {
         d.statement.pace().await?;
-        let mut routine = Routine::clone(&*d.lock_routine(known.oid, LockMode::Update).await?);
+        let mut old = Routine::clone(&*d.lock_routine(known.oid, LockMode::Update).await?);
         // One that fails already has no meaning to keep.
-        let (sources, None) = plan(d, column.catalog, &routine, &names) else {
+        let (mut sources, None) = plan(d, column.catalog, &old, &names) else {
             continue;
         };
-        keep_name(&mut routine, column.name)?;
-        let words = column.words(d, &routine)?;
-        if !words.is_empty() {
-            routine = replaced(&routine, &words, new);
+        keep_name(&mut old, column.name)?;
+        let mut routine = replaced(&old, &column.words(d, &old)?, &quote_ident(new));
+        if Forms::of(&old).may_join_by(column.name) || !holds(d, &routine, &sources) {
+            let mut explicit = with_aliases(column.catalog, &old, |item| {
+                if let Some(at) = column.place_in(item) {
+                    item.cover(at);
+                }
+            })?;
+            for name in names {
+                qualify(d, column.catalog, &mut explicit, name)?;
+            }
+            sources = plan(d, column.catalog, &explicit, &names).0;
+            routine = replaced(&explicit, &column.words(d, &explicit)?, &quote_ident(new));
+        }
+        if routine.body != old.body {
             d.put_unchecked(Descriptor::Routine(routine.clone()))?;
         }
         renamed.push((routine, sources));
     }
     // They may call each other.
     for (routine, before) in renamed {
-        if !matches!(plan(d, d.catalog, &routine, &names), (now, None) if now == before) {
+        if !holds(d, &routine, &before) {
             let what = format!(
                 "renaming a column in the way that {} uses it",
                 shown(d, &routine)
             );
             return Err(Error::unsupported(what)
                 .hint("Drop the function, rename the column, and create the function again."));
+        }
+    }
+    Ok(())
+}
+
+/// Writes the columns of a name with their relations, and the parameter by its number, so that no renamed column is taken for them.
+fn qualify(
+    d: &DdlContext<'_>,
+    catalog: &Arc<Catalog>,
+    routine: &mut Routine,
+    name: &str,
+) -> Result<()> {
+    keep_name(routine, name)?;
+    let (mut before, _) = plan(d, catalog, routine, &[name]);
+    let parameter = routine.inputs().position(|it| it.name == name);
+    // Each with whether it is the parameter.
+    let mut texts = BTreeSet::from_iter(parameter.map(|at| (format!("${}", at + 1), true)));
+    // A merged column is that of neither side.
+    if !Forms::of(routine).may_join_by(name) {
+        for relation in before.iter().flatten().filter_map(|it| it.0.as_deref()) {
+            // The planner numbers the relations that share a name.
+            let relation = relation.rsplit_once('#').map_or(relation, |it| it.0);
+            texts.insert((
+                format!("{}.{}", quote_ident(relation), quote_ident(name)),
+                false,
+            ));
+        }
+    }
+    for word in words_of(routine, name)?.into_iter().rev() {
+        if routine.body[..word.start()].ends_with('.') {
+            continue;
+        }
+        for (text, is_parameter) in &texts {
+            crate::cancel::check()?;
+            let probe = replaced(routine, &[word], text);
+            if let (now, None) = plan(d, catalog, &probe, &[name])
+                && now.iter().flatten().eq(before.iter().flatten())
+                && (now.len() < before.len()) == *is_parameter
+            {
+                (*routine, before) = (probe, now);
+                break;
+            }
         }
     }
     Ok(())
@@ -167,12 +227,21 @@ struct Wanted<'a> {
 impl Wanted<'_> {
     /// Those whose bodies have it within reach.
     fn routines(&self, d: &DdlContext<'_>) -> Vec<Arc<Routine>> {
+        let has_rows = |routine: &Routine| {
+            routine
+                .types()
+                .any(|own| self.relations.iter().any(|it| row_type_oid(*it) == own))
+        };
+        let with_rows = Vec::from_iter(d.catalog.routines(d.database).filter(|it| has_rows(it)));
         let reaches = |routine: &&Arc<Routine>| {
-            let has = |oid: &ObjectId| {
-                routine.depends_on.contains(oid)
-                    || routine.types().any(|it| it == row_type_oid(*oid))
-            };
-            routine.language == Language::StandardSql && self.relations.iter().any(has)
+            routine.language == Language::StandardSql
+                && (self
+                    .relations
+                    .iter()
+                    .any(|it| routine.depends_on.contains(it))
+                    || with_rows
+                        .iter()
+                        .any(|it| it.oid == routine.oid || mentions(&routine.body, it.oid)))
         };
         d.catalog
             .routines(d.database)
@@ -186,7 +255,7 @@ impl Wanted<'_> {
         for routine in self.routines(d) {
             let (forms, mut aliased) = (Forms::of(&routine), Routine::clone(&routine));
             keep_name(&mut aliased, self.name)?;
-            if forms.joined_by.iter().any(|it| it == self.name)
+            if self.is_joined_or_aliased(d, &routine, &forms)?
                 || forms
                     .inserts
                     .iter()
@@ -197,6 +266,40 @@ impl Wanted<'_> {
             }
         }
         Ok(users)
+    }
+
+    fn place_in(&self, item: &Item) -> Option<usize> {
+        let at = item.columns.iter().position(|(_, name)| name == self.name);
+        at.filter(|_| self.relations.contains(&item.relation))
+    }
+
+    /// Whether a body joins by it, or uses it under an alias.
+    fn is_joined_or_aliased(
+        &self,
+        d: &DdlContext<'_>,
+        routine: &Routine,
+        forms: &Forms,
+    ) -> Result<bool> {
+        let (mut own, mut all) = (Vec::new(), Vec::new());
+        let hidden = with_aliases(self.catalog, routine, |item| {
+            all.extend(item.names().cloned());
+            if let Some(at) = self.place_in(item)
+                && (at < item.aliases.len() || forms.may_join_by(self.name))
+            {
+                own.extend(item.names().nth(at).cloned());
+                item.hide(at);
+            }
+        })?;
+        if own.is_empty() {
+            return Ok(false);
+        }
+        let is_shared = |name: &String| all.iter().filter(|it| *it == name).count() > 1;
+        let names = Vec::from_iter(own.iter().map(String::as_str));
+        let [with, without] = [routine, &hidden].map(|it| {
+            let (sources, error) = plan(d, self.catalog, it, &names);
+            (sources, error.is_some())
+        });
+        Ok(with != without || forms.has_natural_join && own.iter().any(is_shared))
     }
 
     /// Whether an INSERT without a list of columns has a value for it.
@@ -214,19 +317,23 @@ impl Wanted<'_> {
 
     /// The words of a body that mean it.
     fn words(&self, d: &DdlContext<'_>, routine: &Routine) -> Result<Vec<Token>> {
-        let quoted = ast::Ident::with_quote('"', self.name).to_string();
-        let mut words = tokenize(&routine.body)?;
-        words.retain(|word| match word.kind {
-            TokenKind::Name | TokenKind::Keyword(_) => {
-                word.text(&routine.body).to_ascii_lowercase() == self.name
-            }
-            _ => word.text(&routine.body) == quoted,
-        });
+        let words = words_of(routine, self.name)?;
         if words.is_empty() {
             return Ok(words);
         }
         let (twins, names) = (self.with_twins(), [self.name, PROBE]);
-        let (before, _) = plan(d, &twins, routine, &names);
+        // Where the column has an alias, no word is its name.
+        let beside_twins = |routine: &Routine| {
+            with_aliases(&twins, routine, |item| {
+                if self
+                    .place_in(item)
+                    .is_some_and(|at| at < item.aliases.len())
+                {
+                    item.hide(item.columns.len() - 1);
+                }
+            })
+        };
+        let (before, _) = plan(d, &twins, &beside_twins(routine)?, &names);
         let misses = |error: &Error| match error.state {
             SqlState::UNDEFINED_COLUMN => error.message.contains(PROBE),
             // A parameter that lacks a field is taken for a table.
@@ -234,8 +341,12 @@ impl Wanted<'_> {
         };
         let mut found = Vec::new();
         for word in words {
-            let probe = replaced(routine, &[word], PROBE);
-            let finds_twin = match plan(d, &twins, &probe, &names) {
+            let probe = replaced(routine, &[word], &quote_ident(PROBE));
+            // It may have been a keyword.
+            let Ok(hiding) = beside_twins(&probe) else {
+                continue;
+            };
+            let finds_twin = match plan(d, &twins, &hiding, &names) {
                 (sources, None) => sources == before,
                 // GROUP BY, for one, may still have the other name.
                 (sources, Some(error)) => !misses(&error) && before.starts_with(&sources),
@@ -259,7 +370,13 @@ impl Wanted<'_> {
             .relations
             .iter()
             .filter_map(|it| self.catalog.table(*it));
-        for table in tables.flat_map(|it| self.catalog.with_descendants(it)) {
+        let views = self
+            .relations
+            .iter()
+            .filter_map(|it| self.catalog.view(*it));
+        let tables = tables.flat_map(|it| self.catalog.with_descendants(it));
+        // A table stands in for a view, whose query has no such column.
+        for table in tables.chain(views.map(|it| Arc::new(it.as_target()))) {
             if let Some(own) = table.column(self.name).filter(|_| seen.insert(table.oid)) {
                 let mut table = Table::clone(&table);
                 table.columns.push(Column::new(PROBE, own.sql_type.clone()));
@@ -271,47 +388,23 @@ impl Wanted<'_> {
     }
 }
 
-fn replaced(routine: &Routine, words: &[Token], name: &str) -> Routine {
-    let (mut routine, name) = (routine.clone(), quote_ident(name));
+/// The words of a body that spell a name.
+fn words_of(routine: &Routine, name: &str) -> Result<Vec<Token>> {
+    let quoted = ast::Ident::with_quote('"', name).to_string();
+    let mut words = tokenize(&routine.body)?;
+    words.retain(|word| match word.kind {
+        TokenKind::Name | TokenKind::Keyword(_) => {
+            word.text(&routine.body).to_ascii_lowercase() == name
+        }
+        _ => word.text(&routine.body) == quoted,
+    });
+    Ok(words)
+}
+
+fn replaced(routine: &Routine, words: &[Token], text: &str) -> Routine {
+    let mut routine = routine.clone();
     for word in words.iter().rev() {
-        routine.body.replace_range(word.start()..word.end(), &name);
+        routine.body.replace_range(word.start()..word.end(), text);
     }
     routine
-}
-
-/// Makes an alias of this name of output columns, by which outer queries and ORDER BY may know them.
-pub(super) struct KeptName<'a>(pub &'a str);
-
-impl KeptName<'_> {
-    fn keep_in(&self, items: &mut [SelectItem]) -> ControlFlow<()> {
-        for item in items {
-            if let SelectItem::UnnamedExpr(expr) = item
-                && output_name(expr) == self.0
-            {
-                *item = SelectItem::ExprWithAlias {
-                    expr: expr.clone(),
-                    alias: quoted_ident(self.0),
-                };
-            }
-        }
-        ControlFlow::Continue(())
-    }
-}
-
-impl VisitorMut for KeptName<'_> {
-    type Break = ();
-
-    fn pre_visit_select(&mut self, select: &mut ast::Select) -> ControlFlow<()> {
-        self.keep_in(&mut select.projection)
-    }
-
-    fn pre_visit_statement(&mut self, statement: &mut ast::Statement) -> ControlFlow<()> {
-        let returning = match statement {
-            ast::Statement::Insert(it) => it.returning.as_deref_mut(),
-            ast::Statement::Update(it) => it.returning.as_deref_mut(),
-            ast::Statement::Delete(it) => it.returning.as_deref_mut(),
-            _ => None,
-        };
-        self.keep_in(returning.unwrap_or_default())
-    }
 }

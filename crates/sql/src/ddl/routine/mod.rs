@@ -1,6 +1,7 @@
 //! CREATE, ALTER, COMMENT ON and DROP of functions, procedures and aggregates.
 
 mod aggregate;
+mod body_aliases;
 pub(super) mod body_columns;
 mod call_binding;
 pub(super) mod create;

@@ -1,14 +1,15 @@
 //! The text of a body that is written with RETURN or BEGIN ATOMIC. Its names keep the meaning that they had, as those of a view.
 
-use super::body_columns::{KeptName, plan};
+use super::body_aliases::Items;
+use super::body_columns::plan;
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{Descriptor, ObjectId, Table};
 use crate::catalog::routines::Routine;
 use crate::ddl::view_text::Moved;
 use crate::ddl::{DdlContext, definition_types, view};
-use crate::query::names::object_name;
+use crate::query::names::{object_name, output_name};
 use crate::routines::{PlannedCalls, program};
-use sqlparser::ast::{self, VisitMut, Visitor};
+use sqlparser::ast::{self, SelectItem, VisitMut, Visitor, VisitorMut};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use syntax::Statement;
@@ -16,10 +17,11 @@ use txn::kv::LockMode;
 use types::{Error, Result, SqlState};
 
 /// What is done to each statement of a body.
-enum Edit<'a, 'd> {
+pub(super) enum Edit<'a, 'd> {
     Bind(&'a DdlContext<'d>, &'a PlannedCalls),
     Follow(Moved<'a>),
     Alias(KeptName<'a>),
+    Items(Items<'a>),
 }
 
 /// Of a new routine, with the calls that planning its body has found.
@@ -96,7 +98,8 @@ pub(super) fn target_of(
 pub(super) struct Forms {
     pub inserts: Vec<ast::Insert>,
     /// The columns of USING.
-    pub joined_by: Vec<String>,
+    joined_by: Vec<String>,
+    pub has_natural_join: bool,
     has_groups: bool,
 }
 
@@ -114,14 +117,40 @@ impl Forms {
         }
         forms
     }
+
+    /// Whether a join may merge columns of this name.
+    pub fn may_join_by(&self, name: &str) -> bool {
+        self.has_natural_join || self.joined_by.iter().any(|it| it == name)
+    }
+
+    fn add_joins(&mut self, from: &[ast::TableWithJoins]) {
+        for join in from.iter().flat_map(|it| &it.joins) {
+            match view::constraint_of(&join.join_operator) {
+                Some(ast::JoinConstraint::Using(names)) => {
+                    self.joined_by.extend(names.iter().flat_map(object_name))
+                }
+                Some(ast::JoinConstraint::Natural) => self.has_natural_join = true,
+                _ => {}
+            }
+        }
+    }
 }
 
 impl Visitor for Forms {
     type Break = ();
 
     fn pre_visit_statement(&mut self, statement: &ast::Statement) -> ControlFlow<()> {
-        if let ast::Statement::Insert(insert) = statement {
-            self.inserts.push(insert.clone());
+        use ast::UpdateTableFromKind::{AfterSet, BeforeSet};
+        match statement {
+            ast::Statement::Insert(insert) => self.inserts.push(insert.clone()),
+            ast::Statement::Update(ast::Update {
+                from: Some(AfterSet(from) | BeforeSet(from)),
+                ..
+            })
+            | ast::Statement::Delete(ast::Delete {
+                using: Some(from), ..
+            }) => self.add_joins(from),
+            _ => {}
         }
         ControlFlow::Continue(())
     }
@@ -129,12 +158,16 @@ impl Visitor for Forms {
     fn pre_visit_select(&mut self, select: &ast::Select) -> ControlFlow<()> {
         self.has_groups |=
             matches!(&select.group_by, ast::GroupByExpr::Expressions(keys, _) if !keys.is_empty());
-        for join in select.from.iter().flat_map(|it| &it.joins) {
-            if let Some(ast::JoinConstraint::Using(names)) =
-                view::constraint_of(&join.join_operator)
-            {
-                self.joined_by.extend(names.iter().flat_map(object_name));
-            }
+        self.add_joins(&select.from);
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_table_factor(&mut self, factor: &ast::TableFactor) -> ControlFlow<()> {
+        if let ast::TableFactor::NestedJoin {
+            table_with_joins, ..
+        } = factor
+        {
+            self.add_joins(std::slice::from_ref(&**table_with_joins));
         }
         ControlFlow::Continue(())
     }
@@ -163,7 +196,7 @@ pub(in crate::ddl) async fn relation_moved(
     Ok(())
 }
 
-fn rewrite(routine: &mut Routine, mut edit: Edit<'_, '_>) -> Result<()> {
+pub(super) fn rewrite(routine: &mut Routine, mut edit: Edit<'_, '_>) -> Result<()> {
     let refused = |what| Error::unsupported(format!("{what} in an unquoted SQL function body"));
     // As one that returns a set, its last query gets no LIMIT.
     let whole = program(&Routine {
@@ -214,10 +247,51 @@ impl Edit<'_, '_> {
                 let _ = syntax::walk::visit_mut(&mut tree, name);
                 Ok(tree.to_string())
             }
+            Edit::Items(items) => {
+                let _ = syntax::walk::visit_mut(&mut tree, items);
+                Ok(tree.to_string())
+            }
             Edit::Follow(moved) => {
                 let _ = syntax::walk::visit_mut(&mut tree, moved);
                 Ok(tree.to_string())
             }
         }
+    }
+}
+
+/// Makes an alias of this name of output columns, by which outer queries and ORDER BY may know them.
+pub(super) struct KeptName<'a>(&'a str);
+
+impl KeptName<'_> {
+    fn keep_in(&self, items: &mut [SelectItem]) -> ControlFlow<()> {
+        for item in items {
+            if let SelectItem::UnnamedExpr(expr) = item
+                && output_name(expr) == self.0
+            {
+                *item = SelectItem::ExprWithAlias {
+                    expr: expr.clone(),
+                    alias: view::quoted_ident(self.0),
+                };
+            }
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+impl VisitorMut for KeptName<'_> {
+    type Break = ();
+
+    fn pre_visit_select(&mut self, select: &mut ast::Select) -> ControlFlow<()> {
+        self.keep_in(&mut select.projection)
+    }
+
+    fn pre_visit_statement(&mut self, statement: &mut ast::Statement) -> ControlFlow<()> {
+        let returning = match statement {
+            ast::Statement::Insert(it) => it.returning.as_deref_mut(),
+            ast::Statement::Update(it) => it.returning.as_deref_mut(),
+            ast::Statement::Delete(it) => it.returning.as_deref_mut(),
+            _ => None,
+        };
+        self.keep_in(returning.unwrap_or_default())
     }
 }
