@@ -82,7 +82,8 @@ impl RowQuery {
                     true => format!("\"{HIDDEN}{}\"", column.name),
                     false => quote_ident(&column.name),
                 };
-                columns.push(format!("${} AS {name}", types.len()));
+                let cast = declaring_cast(&column.sql_type);
+                columns.push(format!("${}{cast} AS {name}", types.len()));
             }
             let columns = columns.join(", ");
             relations.push(format!("(SELECT {columns}) AS {}", quote_ident(alias)));
@@ -126,6 +127,14 @@ impl RowQuery {
             ));
         }
         found.ok_or_else(|| Error::internal("a row's query gave no row"))
+    }
+}
+
+/// A parameter shows its modifier only through a cast. The name of a packed type may lack its schema or collation.
+fn declaring_cast(sql_type: &SqlType) -> String {
+    match sql_type.typmod() < 0 || matches!(sql_type.without_array(), SqlType::Packed(_)) {
+        true => String::new(),
+        false => format!("::{}", sql_type.name()),
     }
 }
 

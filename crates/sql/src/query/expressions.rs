@@ -216,8 +216,9 @@ impl Binder<'_> {
                 let text = string_value(&typed.value.value)
                     .ok_or_else(|| Error::syntax("a string literal was expected"))?;
                 let ty = match typed.data_type {
-                    // Before a literal it does not mean bit(1).
+                    // Before a literal these do not mean a length of 1.
                     ast::DataType::Bit(None) => types::packed::bits::BIT.sql_type(),
+                    ast::DataType::Char(None) | ast::DataType::Character(None) => SqlType::BPCHAR,
                     _ => self.planner.sql_type(&typed.data_type)?,
                 };
                 let value = self.coerce(unknown_text(text), &ty, true)?;

@@ -35,11 +35,14 @@ impl Binder<'_> {
         let declares = |part: &ast::Expr| self.declares(part, ty, scope);
         match unnested(expr) {
             _ if ty.typmod() < 0 => false,
-            E::Identifier(_) | E::CompoundIdentifier(_) | E::CompoundFieldAccess { .. } => {
+            E::Identifier(_) | E::CompoundIdentifier(_) => {
                 named_column(expr, scope).map_or(!may_be_derived(ty), |it| it.declares(ty))
             }
             E::Cast { data_type, .. } | E::TypedString(ast::TypedString { data_type, .. }) => {
                 (self.planner.sql_type(data_type)).is_ok_and(|it| it.typmod() == ty.typmod())
+            }
+            E::CompoundFieldAccess { root, access_chain } => {
+                self.part_declares(root, access_chain, ty, scope)
             }
             E::Interval(_) => true,
             E::Collate { expr, .. } => declares(expr),
@@ -53,6 +56,35 @@ impl Binder<'_> {
             E::Function(call) => self.call_declares(call, ty, scope),
             _ => false,
         }
+    }
+
+    /// Elements and slices have the modifier of their array, and the fields of a named type their own.
+    fn part_declares(
+        &self,
+        root: &ast::Expr,
+        chain: &[ast::AccessExpr],
+        ty: &SqlType,
+        scope: &Scope<'_>,
+    ) -> bool {
+        let is_field = |it: &ast::AccessExpr| matches!(it, ast::AccessExpr::Dot(_));
+        // In `t.a[1]` the column's name is a part of the chain.
+        let qualified = match (unnested(root), chain.first()) {
+            (
+                ast::Expr::Identifier(relation),
+                Some(ast::AccessExpr::Dot(ast::Expr::Identifier(name))),
+            ) => (scope.qualified_column(None, &fold(relation), &fold(name))).ok(),
+            _ => None,
+        };
+        let rest = &chain[usize::from(qualified.is_some())..];
+        if !rest.iter().any(is_field) {
+            return qualified.map_or_else(|| self.declares(root, ty, scope), |it| it.declares(ty));
+        }
+        let is_named = |column: Visible| match column.value.ty.without_array() {
+            SqlType::Composite(own) => !own.is_anonymous(),
+            _ => false,
+        };
+        !may_be_derived(ty)
+            || (qualified.or_else(|| named_column(root, scope))).is_some_and(is_named)
     }
 
     fn call_declares(&self, call: &ast::Function, ty: &SqlType, scope: &Scope<'_>) -> bool {

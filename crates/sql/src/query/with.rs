@@ -1,6 +1,6 @@
 //! WITH: common tables, also recursive ones.
 
-use super::binder::{Binder, Bound, CommonTable, OutputColumn};
+use super::binder::{Binder, Bound, CommonTable, OutputColumn, unnested};
 use super::coerce::{CastContext, can_cast};
 use super::common_rows;
 use super::errors::from_datafusion;
@@ -153,12 +153,15 @@ impl Binder<'_> {
         let distinct = !matches!(set_quantifier, ast::SetQuantifier::All);
         let start = self.deeper(|binder| binder.set_expr(left, parent))?;
         let start = self.settle_unknowns(start)?;
-        // What bounds the first rows does not bound those that are computed from them.
-        let shown: Vec<SqlType> = start.columns.iter().map(|c| c.shown_type()).collect();
+        let shown = self.recursive_types(left, &start.columns);
         let mut start = self.coerce_columns(start, &shown)?;
         rename(&mut start.columns, aliases, name)?;
         for column in &mut start.columns {
-            (column.table, column.attribute) = (0, 0);
+            // A domain is known only by the column's origin.
+            let domain = (self.planner.catalog).column_domain(column.table, column.attribute);
+            if domain.is_none() {
+                (column.table, column.attribute) = (0, 0);
+            }
         }
         let mut right = Cow::Borrowed(&**right);
         let added = traversal.map(|it| Added::new(it, name, &start.columns));
@@ -242,6 +245,30 @@ impl Binder<'_> {
             plan,
             columns: start.columns,
         })
+    }
+
+    /// What bounds the first rows does not bound those that are computed from them. A `numeric` that keeps its modifier must have it
+    /// in the recursive term too, so only a table's column and a cast keep it: stored views and bodies rely on that.
+    fn recursive_types(&self, first: &ast::SetExpr, columns: &[OutputColumn]) -> Vec<SqlType> {
+        let items = first.as_select().map(|it| &it.projection);
+        let items = items.filter(|it| it.len() == columns.len());
+        let is_cast = |at: usize| match items.map(|it| &it[at]) {
+            Some(
+                ast::SelectItem::UnnamedExpr(expr) | ast::SelectItem::ExprWithAlias { expr, .. },
+            ) => {
+                matches!(unnested(expr), ast::Expr::Cast { .. })
+            }
+            _ => false,
+        };
+        let type_of = |(at, column): (usize, &OutputColumn)| match column.shown_type() {
+            SqlType::Numeric(_)
+                if !is_cast(at) && self.planner.catalog.table(column.table).is_none() =>
+            {
+                SqlType::Numeric(None)
+            }
+            shown => shown,
+        };
+        columns.iter().enumerate().map(type_of).collect()
     }
 
     /// The plan with fields that all tell their SQL type, as both terms of a recursion must. All may be NULL: DataFusion fixes

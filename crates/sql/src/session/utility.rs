@@ -502,7 +502,16 @@ impl Session {
         for name in types {
             declared.push(match name.as_str() {
                 "unknown" => None,
-                name => Some(from_text(name, &self.catalog(), &self.expr_settings)?),
+                name => {
+                    let named = from_text(name, &self.catalog(), &self.expr_settings)?;
+                    // As in PostgreSQL, a length or precision counts only within a domain.
+                    let is_built_in = types::SqlType::parse(name).is_ok();
+                    Some(if is_built_in {
+                        named.without_typmod()
+                    } else {
+                        named
+                    })
+                }
             });
         }
         let parsed = Statement::parse(statement)?;

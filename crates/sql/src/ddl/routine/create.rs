@@ -107,7 +107,7 @@ fn body(d: &mut DdlContext<'_>, create: &CreateRoutine) -> Result<(Language, Str
         match option {
             RoutineOption::Language(name) => language = Some(name.to_lowercase()),
             RoutineOption::Body(body, symbol) => {
-                bodies.push((false, body.clone(), symbol.as_deref()))
+                bodies.push((false, body.clone(), symbol.as_deref()));
             }
             RoutineOption::StandardBody(body) => bodies.push((true, body.clone(), None)),
             _ => {}
