@@ -10,6 +10,8 @@ use types::StoreId;
 
 /// Beyond so many shards the oldest is forgotten. Its replica may have been removed before its birth.
 const MAX_SHARDS: usize = 4096;
+/// A message with more is kept without its entries, which the leader sends again.
+const MAX_ENTRY_BYTES: usize = 4 << 10;
 
 /// See the module. To Raft these messages are as if the network had delayed them.
 #[derive(Default)]
@@ -20,7 +22,11 @@ pub(super) struct Early {
 }
 
 impl Early {
-    pub(super) fn keep(&mut self, from: StoreId, addressed: Addressed) {
+    pub(super) fn keep(&mut self, from: StoreId, mut addressed: Addressed) {
+        let entries = addressed.message.get_entries().iter();
+        if entries.map(|entry| entry.data.len()).sum::<usize>() > MAX_ENTRY_BYTES {
+            drop(addressed.message.take_entries());
+        }
         self.waiting.insert(addressed.shard, (from, addressed));
         if self.waiting.len() > MAX_SHARDS {
             self.waiting.pop_first();

@@ -25,14 +25,14 @@
 use super::asking::{Asked, Shared, Target};
 use crate::kv::{Key, ReadScope};
 use crate::shard_server::{Answer, Failure, ShardServer};
-use futures::future::{select, try_join_all};
+use futures::future::{Either, select, try_join_all};
 use sharding::{Route, Router, ShardId};
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use types::{MaybeReady, Result, StoreId, Timestamp, key};
+use types::{MaybeReady, Result, SqlState, StoreId, Timestamp, key};
 
 /// A refusal does not say which shard it is about. Up to so many are then asked for one by one, and more in lots of so many.
 const LOT_SHARDS: usize = 64;
@@ -82,7 +82,15 @@ impl Shared {
             }
             Ok(self.node.now().max(catalog))
         });
-        select(answer, by_clock).await.factor_first().0
+        match select(answer, by_clock).await {
+            // The search for a lease holder has given up before the wait is over.
+            Either::Left((Err(error), by_clock))
+                if error.state == SqlState::CANNOT_CONNECT_NOW && self.node.peek() < passed =>
+            {
+                by_clock.await
+            }
+            first => first.factor_first().0,
+        }
     }
 
     /// As [`Shared::read_timestamp`], but all shards must answer, and standing leases answer with their newest commit, so that the snapshot may be one that a read lease
