@@ -197,12 +197,13 @@ fn nodes(state: &ClusterState, facts: &Nodes) -> Vec<Row> {
 
 fn shards(state: &ClusterState) -> Vec<Row> {
     let leaders = all(state).filter(|(_, replica)| replica.leads);
-    let rows = leaders.map(|(store, leader)| {
-        let shard = &leader.descriptor;
+    let led = leaders.map(|(store, leader)| (&leader.descriptor, Some((store, leader))));
+    let leaderless = state.leaderless.iter().map(|shard| (shard, None));
+    let rows = led.chain(leaderless).map(|(shard, leader)| {
         let stores = shard.replicas.iter().map(|r| r.store.to_string());
         let learners = shard.replicas.iter().filter(|r| r.learner);
         let learners = learners.map(|r| r.store.to_string());
-        let placing = state.placing(store, leader);
+        let placing = leader.and_then(|(store, leader)| state.placing(store, leader));
         let placing = placing.as_ref();
         let load = state.loads.of(shard);
         vec![
@@ -214,11 +215,13 @@ fn shards(state: &ClusterState) -> Vec<Row> {
                 .map_or(Datum::Null, |end| text(&hex(end))),
             number(shard.generation),
             text(&stores.collect::<Vec<_>>().join(",")),
-            match leader.holds_lease {
-                true => number(store.0),
-                false => Datum::Null,
+            match leader {
+                Some((store, leader)) if leader.holds_lease => number(store.0),
+                _ => Datum::Null,
             },
-            leader.bytes.map_or(Datum::Null, number),
+            leader
+                .and_then(|(_, it)| it.bytes)
+                .map_or(Datum::Null, number),
             number(placing.map_or_else(|| state.wanted_replicas(shard), |it| it.voters) as u64),
             text(&learners.collect::<Vec<_>>().join(",")),
             placing.map_or(Datum::Null, |it| text(&it.goal.home)),

@@ -7,7 +7,7 @@ use super::{Loads, Manager, ReplicaReport, rules};
 use bytes::Bytes;
 use cluster::{BalanceStrategy, ClusterView, regional};
 use membership::service::{Intent, State};
-use sharding::{RegionGoal, ShardDescriptor, TableRules};
+use sharding::{RegionGoal, ShardDescriptor, ShardMap, TableRules};
 use std::collections::BTreeMap;
 use types::{Result, StoreId};
 
@@ -17,6 +17,8 @@ pub struct ClusterState {
     pub nodes: Vec<(NodeRow, State)>,
     /// Of the stores that have answered.
     pub reports: BTreeMap<StoreId, Report>,
+    /// Shards that none of them leads, as they were last recorded.
+    pub leaderless: Vec<ShardDescriptor>,
     pub moves: Vec<MoveRow>,
     pub loads: Loads,
     pub strategy: BalanceStrategy,
@@ -121,11 +123,33 @@ impl Manager {
             loads: Loads::new(reports.values()),
             strategy: self.strategy().await?,
             borders: rules.missing_splits([]),
+            leaderless: self.leaderless(&reports).await?,
             reports,
             manager,
             moves: self.rows.moves().await?,
             factor: self.rows.replication_factor().await?,
             rules,
         })
+    }
+
+    async fn leaderless(
+        &self,
+        reports: &BTreeMap<StoreId, Report>,
+    ) -> Result<Vec<ShardDescriptor>> {
+        let replicas = reports.values().flat_map(|report| &report.replicas);
+        let led: BTreeMap<Bytes, ShardDescriptor> = replicas
+            .filter(|it| it.leads)
+            .map(|it| (it.descriptor.start.clone(), it.descriptor.clone()))
+            .collect();
+        if ShardMap::new(led.values().cloned().collect()).is_ok() {
+            return Ok(Vec::new());
+        }
+        let mut shards = self.rows.shards().await?;
+        // By keys: a shard that was merged away may still have its row.
+        shards.retain(|shard| {
+            let before = led.range(..=shard.start.clone()).next_back();
+            before.is_none_or(|(_, it)| !it.holds(&shard.start))
+        });
+        Ok(shards)
     }
 }

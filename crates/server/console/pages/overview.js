@@ -7,14 +7,14 @@ import { current, samples } from "../history.js";
 import { badge, edit, nothing, quiet, statement, time, tone } from "../parts.js";
 import { NODES, place } from "./nodes.js";
 
-/** Copies on nodes that answer count. A shard without a leader is not in `phantom.shards`. */
+/** Copies on nodes that answer count. */
 const COPIES = `WITH counted AS (
   SELECT r.shard, count(*) FILTER (WHERE r.role = 'voter' AND n.state NOT IN ('dead', 'suspect')) AS copies
     FROM phantom.replicas r JOIN phantom.nodes n ON n.id = r.node GROUP BY r.shard)
-SELECT count(*) AS shards, min(c.copies) AS fewest, count(s.missing) AS misplaced,
+SELECT count(*) AS shards, min(coalesce(c.copies, 0)) AS fewest, count(s.missing) AS misplaced,
        count(*) FILTER (WHERE s.lease_holder IS NULL) AS unled,
-       count(*) FILTER (WHERE c.copies < least(s.wanted_replicas, (SELECT max(copies) FROM counted))) AS short
-  FROM counted c LEFT JOIN phantom.shards s ON s.id = c.shard`;
+       count(*) FILTER (WHERE coalesce(c.copies, 0) < least(s.wanted_replicas, (SELECT max(copies) FROM counted))) AS short
+  FROM counted c FULL JOIN phantom.shards s ON s.id = c.shard`;
 const WAITING = `SELECT count(*) AS sessions, count(*) FILTER (WHERE wait_event_type = 'Lock') AS blocked
   FROM pg_stat_activity WHERE application_name IS DISTINCT FROM 'phantomdb console'`;
 const INSIGHTS = "SELECT kind, object, finding, statement FROM phantom.insights LIMIT 50";

@@ -120,10 +120,9 @@ const SHARDS: &str = "WITH counted AS (SELECT shard, count(*) AS copies FROM pha
                       JOIN phantom.nodes n ON n.id = r.node \
                       WHERE role = 'voter' AND n.state NOT IN ('dead', 'suspect') GROUP BY shard), \
                       most AS (SELECT max(copies) AS copies FROM counted) \
-                      SELECT count(*), count(*) FILTER (WHERE l.shard IS NULL), max(most.copies), \
-                      count(*) FILTER (WHERE c.copies < least(most.copies, s.wanted_replicas)) \
-                      FROM counted c CROSS JOIN most LEFT JOIN phantom.leases l ON l.shard = c.shard \
-                      LEFT JOIN phantom.shards s ON s.id = c.shard";
+                      SELECT count(*), count(*) FILTER (WHERE s.lease_holder IS NULL), max(most.copies), \
+                      count(*) FILTER (WHERE coalesce(c.copies, 0) < least(most.copies, s.wanted_replicas)) \
+                      FROM counted c FULL JOIN phantom.shards s ON s.id = c.shard CROSS JOIN most";
 
 pub async fn cluster(client: &mut Client) -> Result<Cluster, String> {
     let shards = client.query(SHARDS).await?;
