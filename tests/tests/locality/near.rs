@@ -105,11 +105,7 @@ async fn what_is_not_near_is_asked_for_everywhere() {
             "INSERT 0 1",
             ALL,
         ),
-        (
-            "INSERT INTO orders (buyer) VALUES (BO)",
-            "INSERT 0 1",
-            ALL,
-        ),
+        ("INSERT INTO orders (buyer) VALUES (BO)", "INSERT 0 1", ALL),
         // A row that moves keeps its keys, so the third region is not asked for them.
         (
             "UPDATE users SET phantom_region = 'eu' WHERE id = ANN",
@@ -132,5 +128,37 @@ async fn a_far_gateway_reserves_ever_more_values_of_a_sequence() {
         far += usize::from(asked.contains("system"));
     }
     assert_eq!(far, 5, "33, 65, 129, 257 and 513 values");
+    world.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_worker_of_sagas_asks_for_no_table() {
+    let world = World::new().await;
+    let mut client = world.client("us").await;
+    client.ok(TABLES).await;
+    let (_, asked) = world
+        .trace(&mut client, "SELECT * FROM phantom.claim_step('mail', 1)")
+        .await;
+    assert!(!asked.contains("asia"), "{asked}");
+    world.end().await;
+}
+
+/// While it has its table locked, each further one would keep the writers waiting for a shard that is far or silent.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_definition_takes_one_snapshot_of_all_shards() {
+    let world = World::new().await;
+    let mut client = world.client("us").await;
+    client.ok(TABLES).await;
+    client.ok("INSERT INTO taxes VALUES (1, 1)").await;
+    for sql in [
+        "CREATE INDEX ON taxes (rate)",
+        "ALTER TABLE taxes ADD FOREIGN KEY (rate) REFERENCES taxes",
+    ] {
+        world.asked.lock().clear();
+        client.ok(sql).await;
+        let asked = std::mem::take(&mut *world.asked.lock());
+        let of_all = asked.iter().filter(|it| it.end.starts_with(&[0xff; 5]));
+        assert_eq!(of_all.count(), 1, "{sql}");
+    }
     world.end().await;
 }

@@ -17,7 +17,7 @@ use crate::monitor::Use;
 use crate::pg_catalog::relations::schema_name;
 use crate::query::type_names;
 use crate::response::Notice;
-use crate::table_codec::LockOut;
+use crate::table_codec::{LockOut, spans_of_table};
 use sharding::table_rule::rule_key;
 use sqlparser::ast::DataType;
 use std::sync::Arc;
@@ -497,11 +497,21 @@ impl DdlContext<'_> {
     /// What is committed now with the own writes on top, whatever the transaction's snapshot: for rows of
     /// tables that are locked.
     pub(super) async fn newest_view(&self) -> Result<ReadView> {
+        self.newest_view_in(ReadScope::All).await
+    }
+
+    /// The same for one table: its writers do not wait for shards of others that are far away or silent.
+    pub(super) async fn newest_view_of(&self, table: &Table) -> Result<ReadView> {
+        let spans = spans_of_table(table);
+        self.newest_view_in(ReadScope::Spans(&spans)).await
+    }
+
+    pub(super) async fn newest_view_in(&self, scope: ReadScope<'_>) -> Result<ReadView> {
         let shards = Arc::clone(&self.statement.view.shards);
-        let at = shards.read_timestamp(ReadScope::All).await?;
+        let at = shards.read_timestamp(scope).await?;
         Ok(ReadView {
             shards,
-            at,
+            at: at.max(self.statement.view.at),
             overlay: self.txn.overlay(),
             reads: None,
             // The transaction's own snapshot is older, and holds what it sees.

@@ -230,7 +230,7 @@ pub(super) async fn check_rows(
     at: usize,
     excluder: &Excluder,
 ) -> Result<()> {
-    let view = d.newest_view().await?;
+    let view = d.newest_view_of(table).await?;
     let Some((one, other)) = excluder.any_conflict(&view, d.statement).await? else {
         return Ok(());
     };

@@ -25,7 +25,7 @@ pub(super) async fn add_segment(
     expressions: &IndexExpressions,
     read: &mut TableRead,
 ) -> Result<()> {
-    let (table, view) = (codec.table(), d.newest_view().await?);
+    let (table, view) = (codec.table(), d.newest_view_of(codec.table()).await?);
     let index = &table.indexes[at];
     let wanted = Vec::from_iter(columns_needed(table, index)?);
     let mut segment = Segment::new(codec, at);

@@ -16,7 +16,7 @@ use crate::waiting::settled;
 use std::collections::VecDeque;
 use std::ops::Bound;
 use std::sync::Arc;
-use txn::kv::{Key, Span};
+use txn::kv::{Key, ReadScope, Span};
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
 
 /// Rows of one page: enough to hide a page's fixed cost, which is a round trip at a node that does not hold the
@@ -35,9 +35,12 @@ pub(super) struct Rows {
 
 impl Rows {
     pub async fn open(d: &DdlContext<'_>, table: &Arc<Table>) -> Result<Self> {
+        Rows::in_view(d.newest_view_of(table).await?, table)
+    }
+
+    pub fn in_view(view: ReadView, table: &Arc<Table>) -> Result<Self> {
         let codec = TableCodec::new(Arc::clone(table))?;
         let spans = codec.spans(Access::Primary).into_iter().collect();
-        let view = d.newest_view().await?;
         Ok(Rows { codec, spans, view })
     }
 
@@ -71,13 +74,13 @@ impl Rows {
 
 /// Whether a locked table has any row.
 pub(super) async fn is_empty(d: &DdlContext<'_>, table: &Arc<Table>) -> Result<bool> {
-    is_empty_in(&d.newest_view().await?, table).await
+    is_empty_in(&d.newest_view_of(table).await?, table).await
 }
 
 /// Whether it had none before this transaction either. Only then can it get other types or keys where it is: change streams
 /// read deleted rows by the definition that their place has at the commit.
 pub(super) async fn has_stayed_empty(d: &DdlContext<'_>, table: &Arc<Table>) -> Result<bool> {
-    let mut view = d.newest_view().await?;
+    let mut view = d.newest_view_of(table).await?;
     Ok(is_empty_in(&view, table).await?
         && (view.overlay.take().is_none() || is_empty_in(&view, table).await?))
 }
@@ -99,7 +102,7 @@ pub(super) async fn is_bucket_empty(
     bucket: u16,
 ) -> Result<bool> {
     let rows = types::key::bucket_index_prefix(table.data_id, bucket, PRIMARY_INDEX_ID);
-    let view = d.newest_view().await?;
+    let view = d.newest_view_of(table).await?;
     let page = view.scan(span_of(&rows), false, 1, PAGE_BYTES).await?;
     Ok(page.rows.is_empty())
 }
@@ -108,7 +111,7 @@ pub(super) async fn is_bucket_empty(
 /// shard's border, so a small table of several shards may count as large.
 pub(super) async fn is_large(d: &DdlContext<'_>, table: &Arc<Table>) -> Result<bool> {
     let spans = TableCodec::new(Arc::clone(table))?.spans(Access::Primary);
-    let view = d.newest_view().await?;
+    let view = d.newest_view_of(table).await?;
     let mut left = PAGE_ROWS;
     for span in spans {
         let page = view.scan(span, false, left, PAGE_BYTES).await?;
@@ -279,7 +282,7 @@ pub(super) async fn refuse_same_keys(
     let index = &table.indexes[at];
     let codec = TableCodec::new(Arc::clone(table))?;
     let expressions = IndexExpressions::new(d, table, index)?;
-    let (all, view) = (Bound::Unbounded, d.newest_view().await?);
+    let (all, view) = (Bound::Unbounded, d.newest_view_of(table).await?);
     for mut span in codec.ranges(Access::Secondary(at), &[], all, all) {
         let mut last = Vec::new();
         loop {
@@ -338,7 +341,8 @@ pub(super) async fn delete_all(d: &mut DdlContext<'_>, table: &Table) -> Result<
 }
 
 async fn delete_spans(d: &mut DdlContext<'_>, spans: impl IntoIterator<Item = Span>) -> Result<()> {
-    let view = d.newest_view().await?;
+    let spans = Vec::from_iter(spans);
+    let view = d.newest_view_in(ReadScope::Spans(&spans)).await?;
     for mut span in spans {
         loop {
             d.statement.pause().await?;

@@ -38,6 +38,15 @@ struct Lookup {
 }
 
 impl Rule {
+    /// The keys of its table, and of those that it refers to.
+    pub fn spans(&self, table: &Table) -> Box<[txn::Span]> {
+        let mut data_ids = vec![table.data_id];
+        if let Rule::ForeignKey(reference) = self {
+            data_ids.extend(reference.lookups.iter().map(|it| it.codec.table().data_id));
+        }
+        crate::table_codec::spans_of_tables(data_ids)
+    }
+
     /// The check or foreign key of this object id.
     pub async fn of(
         d: &mut DdlContext<'_>,
@@ -206,12 +215,14 @@ pub(super) async fn check_rows(
     table: &Arc<Table>,
     constraint: ObjectId,
 ) -> Result<()> {
-    let mut rows = Rows::open(d, table).await?;
-    let mut page = rows.next(d.statement).await?;
-    if page.is_empty() {
+    if super::rows::is_empty(d, table).await? {
         return Ok(());
     }
     let rule = Rule::of(d, table, constraint).await?;
+    let spans = rule.spans(table);
+    let view = d.newest_view_in(txn::ReadScope::Spans(&spans)).await?;
+    let mut rows = Rows::in_view(view, table)?;
+    let mut page = rows.next(d.statement).await?;
     while !page.is_empty() {
         rule.check(d, table, &rows.view, &page).await?;
         page = rows.next(d.statement).await?;

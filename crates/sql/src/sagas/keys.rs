@@ -104,6 +104,11 @@ pub(super) fn sagas(database: ObjectId) -> impl Iterator<Item = Span> {
     (0..PARTITIONS).map(move |at| span_of(&in_partition(at, &[&[SAGAS], &database.to_be_bytes()])))
 }
 
+/// All rows of sagas, of all databases.
+pub(crate) fn all() -> Span {
+    span_of(&key::table_prefix(DATA_ID))
+}
+
 pub(super) fn registration(database: ObjectId, name: &str) -> Vec<u8> {
     named(REGISTRATIONS, database, name, &[])
 }

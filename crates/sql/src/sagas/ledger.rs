@@ -131,7 +131,9 @@ impl Ledger<'_> {
     pub(super) async fn newest_view(&mut self) -> Result<ReadView> {
         let shards = Arc::clone(self.instance.coordinator.shards());
         Ok(ReadView {
-            at: shards.read_timestamp(ReadScope::All).await?,
+            at: shards
+                .read_timestamp(ReadScope::Spans(&[keys::all()]))
+                .await?,
             shards,
             overlay: self.txn.overlay(),
             reads: None,

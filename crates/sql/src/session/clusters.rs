@@ -58,7 +58,8 @@ impl Session {
         if function == "replicate" {
             let stream = NewStream::agree(&ctx, arguments).await?;
             let create = async move |d: &mut DdlContext<'_>| stream.create(d).await;
-            let name = self.with_ddl_waiting(self.wait_policy(), create, |_| None);
+            let name =
+                self.with_ddl_waiting(self.wait_policy(), txn::ReadScope::All, create, |_| None);
             return Ok(text(&name.await?));
         }
         calls::change_stream(&mut self.active_mut()?.txn, &ctx, arguments).await?;

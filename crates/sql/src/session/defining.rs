@@ -9,7 +9,7 @@ use crate::cluster::require_version;
 use crate::ddl::concurrent::{Footprint, has_met_changes};
 use crate::ddl::{self, DdlContext, LockOrder};
 use std::sync::Arc;
-use txn::kv::WaitPolicy;
+use txn::kv::{ReadScope, WaitPolicy};
 use types::release::Release;
 use types::{Error, Result, SqlState};
 
@@ -23,21 +23,24 @@ impl Session {
         &mut self,
         run: impl AsyncFnOnce(&mut DdlContext<'_>) -> Result<T> + Clone,
     ) -> Result<T> {
-        self.with_ddl_waiting(self.wait_policy(), run, |run| Some(run.clone()))
-            .await
+        self.with_ddl_waiting(self.wait_policy(), ReadScope::All, run, |run| {
+            Some(run.clone())
+        })
+        .await
     }
 
     /// `again` gives what is run if this run is overtaken. Without that, it fails then (40001).
     pub(super) async fn with_ddl_waiting<T, F>(
         &mut self,
         wait: WaitPolicy,
+        scope: ReadScope<'_>,
         mut run: F,
         again: fn(&F) -> Option<F>,
     ) -> Result<T>
     where
         F: AsyncFnOnce(&mut DdlContext<'_>) -> Result<T>,
     {
-        self.begin_statement().await?;
+        self.begin_in(scope).await?;
         self.check_temporary()?;
         self.unhide_indexes();
         let mark = self.active_mut()?.mark();

@@ -564,7 +564,7 @@ impl Session {
     }
 
     /// The same for a statement that reads nothing outside of `scope`.
-    async fn begin_in(&mut self, scope: ReadScope<'_>) -> Result<()> {
+    pub(super) async fn begin_in(&mut self, scope: ReadScope<'_>) -> Result<()> {
         let active = self.active_mut()?;
         active.txn.begin_statement(scope).await?;
         self.catch_up().await

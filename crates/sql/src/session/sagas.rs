@@ -13,8 +13,8 @@ use crate::query::KeptRows;
 use crate::response::{Response, RowCursor};
 use crate::routines::Callee;
 use crate::routines::built_in::Arguments;
-use crate::sagas::Ledger;
 use crate::sagas::calls::{Call, definition_of, only_reads};
+use crate::sagas::{Ledger, keys};
 use futures::future::{Either, select};
 use saga::{Definition, Failure, Kind};
 use std::pin::pin;
@@ -23,6 +23,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use syntax::text::split_statements;
 use syntax::{ChannelStatement, Statement};
+use txn::ReadScope;
 use types::{Datum, Error, Jsonb, Result, SqlState, SqlType};
 
 /// Of a step's statements: the input, the outputs, the saga's id.
@@ -156,11 +157,11 @@ impl Session {
         if !only_reads(arguments.function()) && self.is_read_only() {
             self.refuse_if_read_only(&format!("phantom.{}()", arguments.function()))?;
         }
-        // A start reads only what it locks, and a snapshot of everything may take an exchange with every node.
+        // A start reads only what it locks, and a snapshot may take an exchange with other nodes.
         let ctx = if arguments.function() == "start_saga" {
             self.context_without_rows()
         } else {
-            self.begin_statement().await?;
+            self.begin_in(ReadScope::Spans(&[keys::all()])).await?;
             self.statement_context(false)?
         };
         if let Some((_, definition)) = definition_of(arguments)? {

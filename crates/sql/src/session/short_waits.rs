@@ -7,7 +7,7 @@ use super::Session;
 use crate::ddl::DdlContext;
 use std::sync::Arc;
 use std::time::Duration;
-use txn::kv::WaitPolicy;
+use txn::kv::{ReadScope, WaitPolicy};
 use types::{Result, SqlState};
 
 /// How long a table's lock is usually waited for at a time, and how long writers go first then.
@@ -34,7 +34,7 @@ impl Session {
             let deadline_nanos = Some(self.end_of_short_wait(failures).min(last_nanos));
             let wait = WaitPolicy::Wait { deadline_nanos };
             let done = self
-                .with_ddl_waiting(wait, run.clone(), |run| Some(run.clone()))
+                .with_ddl_waiting(wait, ReadScope::All, run.clone(), |run| Some(run.clone()))
                 .await;
             let left = Duration::from_nanos(last_nanos.saturating_sub(clock.monotonic_nanos()));
             match done {

@@ -6,17 +6,19 @@ use super::transaction::BlockState;
 use super::{Identity, Session};
 use crate::access::{Actor, PUBLIC};
 use crate::cancel::CancelToken;
-use crate::catalog::descriptor::{ObjectId, SUPERUSER};
+use crate::catalog::descriptor::{IndexKey, ObjectId, SUPERUSER, Table};
 use crate::ddl::{DdlContext, online};
 use crate::instance::Instance;
 use crate::jobs::work::Work;
 use crate::jobs::{self, Job};
+use crate::query::type_names::mentions;
+use crate::table_codec::spans_of_table;
 use admission::Chore;
 use futures::future::{Either, select};
 use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use txn::kv::WaitPolicy;
+use txn::kv::{ReadScope, WaitPolicy};
 use types::{Error, Result, SqlState};
 
 /// Before a step is tried again; twice as long before each further try, up to a limit.
@@ -151,13 +153,32 @@ impl Session {
         Session::new(Arc::clone(instance), shared, identity)
     }
 
-    /// No role, if the table is gone.
-    async fn owner_of(&mut self, table: ObjectId) -> Result<ObjectId> {
-        self.begin_statement().await?;
-        Ok(self
-            .catalog()
-            .table(table)
-            .map_or(PUBLIC, |table| table.owner))
+    /// A table as it is defined now, unless it is gone.
+    async fn newest_table(&mut self, table: ObjectId) -> Result<Option<Arc<Table>>> {
+        self.begin_in(ReadScope::system()).await?;
+        Ok(self.catalog().table(table).cloned())
+    }
+
+    /// Whether its checks or indexes may call routines, which may read any table.
+    fn may_read_others(&self, table: &Table) -> bool {
+        let mut texts = Vec::from_iter(table.checks.iter().map(|it| &it.expression));
+        for index in &table.indexes {
+            texts.extend(&index.predicate);
+            texts.extend(index.columns.iter().filter_map(|it| match &it.key {
+                IndexKey::Expression(text, ..) => Some(text),
+                IndexKey::Column(_) => None,
+            }));
+        }
+        let (catalog, database) = (self.catalog(), table.database);
+        // A user's cast is not named where it is applied, nor are the checks of a domain.
+        texts.into_iter().any(|text| {
+            let mut lesser = catalog.lesser_objects(database).iter();
+            lesser.any(|it| it.cast().is_some() || mentions(text, it.oid))
+                || catalog.routines(database).any(|it| mentions(text, it.oid))
+                || catalog
+                    .named_types(database)
+                    .any(|it| mentions(text, it.oid))
+        })
     }
 
     /// Does the next step of a job, or, after a failure, undoes what is left of it and ends it. `false`: the job has
@@ -173,11 +194,10 @@ impl Session {
             None => online::step(d, work).await,
             Some(_) => online::abandon(d, work).await.map(|()| true),
         };
-        // The expressions that a step evaluates are those of the table's owner.
-        let owner = match &job.work {
-            Work::Index(build) => Some(self.owner_of(build.table).await?),
-            Work::Constraint(check) => Some(self.owner_of(check.table).await?),
-            Work::Copy(copy) => Some(self.owner_of(copy.table).await?),
+        let table = match &job.work {
+            Work::Index(build) => Some(self.newest_table(build.table).await?),
+            Work::Constraint(check) => Some(self.newest_table(check.table).await?),
+            Work::Copy(copy) => Some(self.newest_table(copy.table).await?),
             Work::Deletion(_)
             | Work::Sagas(_)
             | Work::Backup
@@ -185,10 +205,18 @@ impl Session {
             | Work::Cron(_)
             | Work::Nothing => None,
         };
+        // The expressions that a step evaluates are those of the table's owner.
+        let owner = (table.as_ref()).map(|it| it.as_ref().map_or(PUBLIC, |table| table.owner));
+        let table = table.flatten();
+        let spans = table.as_deref().map(spans_of_table).unwrap_or_default();
+        let scope = match table.is_some_and(|it| self.may_read_others(&it)) {
+            true => ReadScope::All,
+            false => ReadScope::Spans(&spans),
+        };
         let _acting = owner.map(|owner| self.act_as(Actor::Role(owner)));
         let deadline_nanos = Some(self.end_of_short_wait(retries));
         if self
-            .with_ddl_waiting(WaitPolicy::Wait { deadline_nanos }, step, |_| None)
+            .with_ddl_waiting(WaitPolicy::Wait { deadline_nanos }, scope, step, |_| None)
             .await?
         {
             next.finish(clock.wall_micros(), failure);

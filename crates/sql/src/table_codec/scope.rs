@@ -1,11 +1,18 @@
 //! The keys of tables, as a snapshot is taken for them.
 
 use super::prefix_span;
+use crate::catalog::descriptor::Table;
 use txn::kv::Span;
 use types::key;
 
 /// Each snapshot looks for the shards of each span.
 const MAX_SPANS: usize = 16;
+
+/// The keys of a table, and of the place that its rows are being moved to.
+pub fn spans_of_table(table: &Table) -> Box<[Span]> {
+    let successor = table.successor.iter().map(|it| it.data_id);
+    spans_of_tables(successor.chain([table.data_id]).collect())
+}
 
 /// The keys under these data ids. Of many tables, some spans also have what lies between them.
 pub fn spans_of_tables(mut data_ids: Vec<u32>) -> Box<[Span]> {

@@ -45,7 +45,10 @@ pub(super) async fn add_entries(
     expressions: &IndexExpressions,
     rows: &mut LockedRead,
 ) -> Result<()> {
-    let (index, view) = (&codec.table().indexes[at], d.newest_view().await?);
+    let (index, view) = (
+        &codec.table().indexes[at],
+        d.newest_view_of(codec.table()).await?,
+    );
     let from = position(&rows.read);
     let batches = match index.unique {
         true => rows.next_bulk_step(),
@@ -132,7 +135,7 @@ pub(super) async fn are_in_place(
         keyed.put_row_key(&row, &mut wanted);
         Ok(wanted[size_of::<u32>()..] == key[size_of::<u32>()..])
     };
-    let view = d.newest_view().await?;
+    let view = d.newest_view_of(codec.table()).await?;
     // Rows that came after the load lie at the end.
     if read.begin(codec.table())
         && let [(key, stored, at)] = &view.scan(rows.clone(), true, 1, PAGE_BYTES).await?.rows[..]
@@ -170,7 +173,7 @@ pub(super) async fn copy(
     rows: &mut LockedRead,
 ) -> Result<bool> {
     let (batches, read) = (rows.next_bulk_step(), &mut rows.read);
-    let view = d.newest_view().await?;
+    let view = d.newest_view_of(codec.table()).await?;
     read.begin(codec.table());
     for _ in 0..batches {
         if !read.is_over && !copy_batch(d, &view, codec, successor, expressions, read).await? {

@@ -7,7 +7,7 @@ use super::reading::{STEP_ROWS, hold};
 use crate::jobs::work::ConstraintCheck;
 use crate::table_codec::TableCodec;
 use std::sync::Arc;
-use txn::kv::WaitPolicy;
+use txn::kv::{ReadScope, WaitPolicy};
 use types::Result;
 
 /// `true`: all rows meet it, and it is valid.
@@ -21,7 +21,8 @@ pub(super) async fn step(d: &mut DdlContext<'_>, check: &mut ConstraintCheck) ->
     d.wait = WaitPolicy::NoWait;
     let rule = Rule::of(d, &table, check.constraint).await?;
     let codec = TableCodec::new(Arc::clone(&table))?;
-    let view = d.newest_view().await?;
+    let spans = rule.spans(&table);
+    let view = d.newest_view_in(ReadScope::Spans(&spans)).await?;
     let page = check.read.page(d, &codec, &view, STEP_ROWS).await?;
     let mut rows = Vec::with_capacity(page.len());
     for (key, value) in page {

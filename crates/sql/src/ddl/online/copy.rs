@@ -84,7 +84,7 @@ pub(super) async fn step(d: &mut DdlContext<'_>, mut copy: TableCopy) -> Result<
     let successor = Successor::of(&table)?;
     let successor = successor.ok_or_else(|| Error::internal("the successor is not there"))?;
     if let Some(marks) = &successor.marks
-        && !bulk::is_vacant(&d.newest_view().await?, marks.clone()).await?
+        && !bulk::is_vacant(&d.newest_view_of(&table).await?, marks.clone()).await?
     {
         return build_index_first(d, &copy).await.map(Some);
     }

@@ -14,7 +14,7 @@ use crate::table_codec::{Access, IndexEntryKey, TableCodec, prefix_span};
 use futures::future::try_join_all;
 use std::sync::Arc;
 use txn::LockedRow;
-use txn::kv::{Key, LockMode, WaitPolicy};
+use txn::kv::{Key, LockMode, ReadScope, WaitPolicy};
 use types::{Datum, Error, Result, Row, SqlState, key};
 
 pub(super) fn place_of(table: &Table, index: ObjectId) -> Result<usize> {
@@ -241,7 +241,8 @@ pub(super) async fn delete_entries(
         return Ok(true);
     };
     let end = span.end.clone();
-    let view = d.newest_view().await?;
+    let scope = ReadScope::Spans(std::slice::from_ref(&span));
+    let view = d.newest_view_in(scope).await?;
     let page = view.scan(span, false, STEP_ROWS, rows::PAGE_BYTES).await?;
     entries.next = Some(StoredKey(page.resume.unwrap_or(end)));
     for (key, _, _) in page.rows {

@@ -156,7 +156,7 @@ impl LockedRead {
         let keys: Vec<Key> = match self.late.is_empty() {
             false => self.late.drain(..).map(|key| key.0).collect(),
             true => {
-                let view = d.newest_view().await?;
+                let view = d.newest_view_of(codec.table()).await?;
                 let rows = match codec.table().locality {
                     Some(_) => self.step_rows().max(FAR_STEP_ROWS),
                     None => self.step_rows(),
