@@ -1,6 +1,7 @@
 //! Functions of schema `phantom` that act on the cluster: who may call them, where, and how often they act.
 
 use crate::gateways::{Client, World};
+use sharding::{LostSpan, ShardId};
 use sql::cluster::ClusterActions;
 use std::sync::{Arc, Mutex};
 use txn::kv::{Key, Span};
@@ -85,6 +86,26 @@ impl ClusterActions for Notes {
         Box::pin(std::future::ready(Ok(name)))
     }
 
+    fn check_abandon(&self, _: Vec<StoreId>) -> BoxFuture<Result<Vec<LostSpan>>> {
+        let prefix = |id| Key::copy_from_slice(&types::key::table_prefix(id));
+        let span = LostSpan {
+            start: prefix(FIRST_USER_TABLE_ID),
+            end: Some(prefix(1 << 30)),
+            shards: vec![ShardId(7)],
+            survivor: None,
+        };
+        Box::pin(std::future::ready(Ok(vec![span])))
+    }
+
+    fn abandon_nodes(
+        &self,
+        nodes: Vec<StoreId>,
+        planned: Vec<LostSpan>,
+    ) -> BoxFuture<Result<Vec<LostSpan>>> {
+        drop(self.note("abandon", nodes[0]));
+        Box::pin(std::future::ready(Ok(planned)))
+    }
+
     fn release_span(&self, _: Span) -> BoxFuture<Result<()>> {
         Box::pin(std::future::ready(Ok(())))
     }
@@ -98,6 +119,27 @@ async fn world() -> (World, Notes) {
         assert!(set.is_ok(), "a new gateway has none");
     }
     (world, notes)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_table_is_emptied_only_with_consent() {
+    let (world, notes) = world().await;
+    let mut client = world.client(0).await;
+    client
+        .ok("SELECT phantom.abandon_nodes('{2}', false)")
+        .await;
+    client.ok("CREATE TABLE t (id int)").await;
+    let plan = client.ok("SELECT phantom.check_abandon(ARRAY[3])").await;
+    assert!(
+        plan[0].starts_with("Shard 7 has no replica left and starts EMPTY: phantom.public.t\n")
+    );
+    let refused = client
+        .run("SELECT phantom.abandon_nodes('{3}', false)")
+        .await;
+    assert_eq!(refused.unwrap_err().state.as_str(), "55000");
+    client.ok("SELECT phantom.abandon_nodes('{4}', true)").await;
+    assert_eq!(notes.take(), ["abandon 2", "abandon 4"]);
+    world.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -5,6 +5,7 @@
     reason = "tests run on the real clock and real threads"
 )]
 
+mod abandoned;
 mod actions;
 mod births;
 mod builds;

@@ -262,6 +262,26 @@ impl Group {
         is_here
     }
 
+    /// Up to where this replica can apply its log when the group is given up: to the end, or until just before its own removal.
+    pub fn salvageable(&self) -> u64 {
+        let log = &self.node.raft.raft_log;
+        let context = raft::GetEntriesContext::empty(false);
+        let open = log.entries(log.committed + 1, None, context);
+        let removal = open.unwrap_or_default().into_iter().find(|entry| {
+            entry.get_entry_type() != EntryType::EntryNormal
+                && membership::decode_changes(entry.context.clone())
+                    .is_some_and(|(changes, _)| changes.contains(&Change::Remove(self.id)))
+        });
+        removal.map_or(log.last_index(), |entry| entry.index - 1)
+    }
+
+    /// Takes all that is [`Group::salvageable`] for committed. Only for a group whose majority is lost for good.
+    pub fn salvage(&mut self) {
+        self.step_down();
+        let index = self.salvageable();
+        self.node.raft.raft_log.commit_to(index);
+    }
+
     /// How far the leader knows that a follower's log matches its own. `None`: not a leader, or nobody
     /// of that name.
     pub fn matched(&self, replica: ReplicaId) -> Option<u64> {

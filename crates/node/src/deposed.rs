@@ -9,6 +9,7 @@
 //! A node that shares no shard with the lost one sees no election, and waits for the connection's end, which comes sooner
 //! between regions.
 
+use crate::salvage::Fence;
 use bytes::Bytes;
 use futures::future::{Either, select};
 use parking_lot::Mutex;
@@ -26,10 +27,11 @@ pub(crate) struct Deposed {
     added: Notify,
 }
 
-/// A transport whose calls to deposed stores fail.
+/// A transport whose calls to deposed and fenced stores fail.
 pub(crate) struct Impatient {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) deposed: Arc<Deposed>,
+    pub(crate) fence: Arc<Fence>,
 }
 
 impl Deposed {
@@ -69,7 +71,7 @@ impl Transport for Impatient {
 
     fn call(&self, to: StoreId, request: Bytes) -> BoxFuture<Result<Bytes, CallError>> {
         let why = move || format!("node {to} is silent, and others have taken its leases over");
-        if self.deposed.has(to) {
+        if self.deposed.has(to) || self.fence.has(to) {
             return Box::pin(std::future::ready(Err(CallError::Unsent(why()))));
         }
         let (call, deposed) = (self.transport.call(to, request), Arc::clone(&self.deposed));

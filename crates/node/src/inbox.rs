@@ -51,6 +51,12 @@ pub(crate) enum Request {
         descriptor: ShardDescriptor,
         reply: oneshot::Sender<types::Result<()>>,
     },
+    /// See [`crate::salvage`].
+    Salvage {
+        ballot: u64,
+        order: crate::salvage::Order,
+        reply: oneshot::Sender<types::Result<crate::salvage::Inventory>>,
+    },
     /// Nobody moves the replicas of this shard any more: that is news for the cluster manager.
     MoveEnded { shard: ShardId },
     /// The size of this shard was measured, which may be news as well.

@@ -34,6 +34,7 @@ pub mod recovery;
 mod registry;
 mod replica_record;
 mod report;
+mod salvage;
 pub mod scrub;
 pub mod snapshots;
 pub mod store;

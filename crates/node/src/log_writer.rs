@@ -50,6 +50,7 @@ mod pacing;
 mod parts;
 mod replaced;
 mod requests;
+mod salvaging;
 mod show;
 mod siblings;
 mod survey;
@@ -130,6 +131,8 @@ pub struct LogWriter {
     early: early::Early,
     /// Replicas that this store once had.
     former: BTreeMap<ShardId, ReplicaId>,
+    /// Of the salvage whose orders count.
+    ballot: u64,
     registry: Arc<Registry>,
     snapshots: Arc<Snapshots>,
     options: WriterOptions,
@@ -216,6 +219,7 @@ impl LogWriter {
             revisions: Revisions::new(started.0),
             early: Default::default(),
             former: BTreeMap::new(),
+            ballot: crate::salvage::NO_BALLOT,
             registry: with.registry,
             snapshots: with.snapshots,
             options: with.options,

@@ -16,12 +16,14 @@
 //!   with it.
 //! - `events`: what happened to the nodes, written down in order.
 //! - `operator`: what people ask for, and why it may not be done.
+//! - `abandoning`: going on without nodes that are lost for good.
 //! - `scaling`: policies that add and remove nodes.
 //! - `status`: how all of it stands, for people.
 //! - `recovery_points`: up to when a store has all commits of all shards.
 //! - `strays`: replicas that have not heard that they were removed.
 //! - `joining`: how a node without a name becomes a member, and finds the others again when it restarts.
 
+mod abandoning;
 mod balancing;
 mod borders;
 mod consistency;
@@ -59,6 +61,7 @@ pub use system::scaling::{DecisionRow, Outcome};
 pub use system::{Addresses, EventRow, MoveRow, NodeRow};
 pub use upgrade::Upgrade;
 pub use wire::Report;
+pub(crate) use wire::many;
 #[cfg(test)]
 pub(crate) use wire::{Call, Reply};
 
@@ -125,6 +128,8 @@ pub(crate) struct Manager {
     /// The cluster version that stands in the store's identity.
     pub(crate) version: watch::Sender<types::Release>,
     options: ManagerOptions,
+    /// After so long, every lease that was given until now is over by every clock.
+    lease_horizon: Duration,
     registry: Arc<Registry>,
     shards: Arc<LocalShards>,
     pub(crate) gateway: Arc<Gateway>,
@@ -180,6 +185,7 @@ pub(crate) struct Parts {
     pub(crate) identity: crate::Identity,
     pub(crate) version: types::Release,
     pub(crate) options: ManagerOptions,
+    pub(crate) lease_horizon: Duration,
     pub(crate) registry: Arc<Registry>,
     pub(crate) shards: Arc<LocalShards>,
     pub(crate) gateway: Arc<Gateway>,
@@ -201,6 +207,7 @@ impl Manager {
             identity: parts.identity,
             version: watch::Sender::new(parts.version),
             options: parts.options,
+            lease_horizon: parts.lease_horizon,
             registry: parts.registry,
             shards: parts.shards,
             gateway: parts.gateway,

@@ -7,6 +7,7 @@ use crate::log_writer::drafting;
 use crate::manager::Manager;
 use crate::outbox;
 use crate::registry::Registry;
+use crate::salvage::{self, Fence};
 use crate::snapshots::{Receiver, Snapshots};
 use bytes::{Buf, Bytes};
 use membership::liveness::Kind;
@@ -85,6 +86,13 @@ impl StorePeer {
         }
     }
 
+    fn check_fence(&self, peer: StoreId) -> Result<(), Doubt> {
+        match self.registry.fence.has(peer) {
+            true => Err(Doubt::Stranger(Fence::error(peer).message.clone())),
+            false => Ok(()),
+        }
+    }
+
     /// Unless the peer comes back soon, nobody waits any longer for what its sessions have locked here.
     fn expel_later(&self, peer: StoreId, breaks: u64) {
         let kv = Arc::downgrade(&self.kv);
@@ -102,6 +110,7 @@ impl StorePeer {
 impl Peer for StorePeer {
     fn message(&self, from: StoreId, message: Bytes) {
         match Part::of(&message) {
+            _ if self.registry.fence.has(from) => {}
             Some(Part::Raft) => {
                 let mut body = message;
                 body.advance(1);
@@ -114,6 +123,9 @@ impl Peer for StorePeer {
 
     fn call(&self, from: Option<StoreId>, request: Bytes) -> BoxFuture<Bytes> {
         match (Part::of(&request), from) {
+            (_, Some(from)) if self.registry.fence.has(from) => {
+                Box::pin(std::future::ready(Bytes::new()))
+            }
             (Some(Part::Kv | Part::Outcomes), _) => self.kv.call(from, request),
             (Some(Part::Raft), Some(_)) => {
                 Box::pin(drafting::answer(&self.registry.inbox, request))
@@ -121,6 +133,10 @@ impl Peer for StorePeer {
             (Some(Part::Snapshot), Some(from)) => {
                 let snapshots = Arc::clone(&self.snapshots);
                 Box::pin(async move { snapshots.call(from, request).await })
+            }
+            (_, Some(_)) if request.first() == Some(&salvage::CALL) => {
+                let manager = Arc::clone(&self.manager);
+                Box::pin(async move { manager.answer_salvage(request).await })
             }
             (Some(Part::Balance), Some(_)) => {
                 let manager = Arc::clone(&self.manager);
@@ -149,10 +165,19 @@ impl Peer for StorePeer {
     }
 
     fn challenge(&self, from: StoreId) -> Bytes {
-        self.registry.lives.challenge(from)
+        match self.registry.fence.has(from) {
+            true => Bytes::from_static(Fence::NOTICE),
+            false => self.registry.lives.challenge(from),
+        }
     }
 
     fn prove(&self, peer: StoreId, challenge: Bytes) -> Result<Bytes, Doubt> {
+        self.check_fence(peer)?;
+        if challenge == Fence::NOTICE {
+            let error = Fence::error(self.identity.store);
+            self.registry.replicas.fail(&error);
+            return Err(Doubt::Stranger(error.message.clone()));
+        }
         let proof = self.registry.lives.prove(peer, challenge);
         if let Err(Doubt::Stranger(why)) = &proof {
             // First, since the process may end as soon as the store has failed.
@@ -165,6 +190,7 @@ impl Peer for StorePeer {
     }
 
     fn admit(&self, from: StoreId, proof: Option<Bytes>) -> Result<(), Doubt> {
+        self.check_fence(from)?;
         if self.registry.lives.admit(from, proof)? {
             // Before its first message.
             self.registry.inbox.request(Request::Admitted);

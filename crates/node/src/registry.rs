@@ -6,6 +6,7 @@ use crate::inbox::{Ended, Inbox, Request};
 use crate::lives::Lives;
 use crate::observe::Observer;
 use crate::recovery::RecoveryPoint;
+use crate::salvage::Fence;
 use shard::{LockManager, Metrics, Proposal, Replicas, Shared, StoreLoop};
 use sharding::ShardId;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -21,6 +22,7 @@ pub(crate) struct Registry {
     pub(crate) lives: Lives,
     pub(crate) recovery_point: RecoveryPoint,
     pub(crate) deposed: Arc<Deposed>,
+    pub(crate) fence: Arc<Fence>,
     /// The time of all pieces of copies that have left this store and were taken, with their rests.
     pub(crate) copying_nanos: AtomicU64,
     /// The node is being decommissioned.
@@ -48,6 +50,7 @@ impl Registry {
             lives: Lives::default(),
             recovery_point: RecoveryPoint::default(),
             deposed: Arc::default(),
+            fence: Arc::default(),
             copying_nanos: AtomicU64::new(0),
             is_leaving: AtomicBool::new(false),
             observer: OnceLock::new(),

@@ -225,6 +225,7 @@ impl Store {
             &registry,
         );
         registry.recovery_point.load(&*engine, time.peek())?;
+        registry.fence.load(&*engine)?;
         let lives = &registry.lives;
         lives.begin(&*engine, &*env.rng, liveness.asked())?;
         if options.broken_trust_copies {
@@ -260,6 +261,7 @@ impl Store {
         let impatient: Arc<dyn Transport> = Arc::new(crate::deposed::Impatient {
             transport: Arc::clone(&transport),
             deposed: Arc::clone(&registry.deposed),
+            fence: Arc::clone(&registry.fence),
         });
         let swept = crate::gc::swept(&*engine)?;
         let shards = Arc::new(LocalShards {
@@ -312,6 +314,8 @@ impl Store {
             identity,
             version,
             options: options.manager,
+            lease_horizon: Duration::from_millis(options.longest_lease_millis())
+                + options.max_clock_offset * 2,
             registry: Arc::clone(&registry),
             shards: Arc::clone(&shards),
             gateway: Arc::clone(&gateway),

@@ -398,6 +398,8 @@ pub enum NodeCommand {
         #[arg(value_name = "NEW")]
         new: String,
     },
+    /// Go on without nodes that are lost for good and have left shards without a majority; commits may be lost
+    Abandon(crate::operate::AbandonArgs),
     /// Have a node serve again that drains or is being decommissioned
     Cancel {
         #[command(flatten)]

@@ -2,6 +2,7 @@
 
 use membership::service::Intent;
 use node::Store;
+use sharding::LostSpan;
 use sql::cluster::ClusterActions;
 use std::sync::{Arc, Weak};
 use txn::kv::{Key, Span};
@@ -127,6 +128,20 @@ impl ClusterActions for Actions {
     fn check_decommission(&self, node: StoreId) -> BoxFuture<Result<String>> {
         let store = self.store();
         Box::pin(async move { store?.check_decommission(node).await })
+    }
+
+    fn check_abandon(&self, nodes: Vec<StoreId>) -> BoxFuture<Result<Vec<LostSpan>>> {
+        let store = self.store();
+        Box::pin(async move { store?.check_abandon(&nodes).await })
+    }
+
+    fn abandon_nodes(
+        &self,
+        nodes: Vec<StoreId>,
+        planned: Vec<LostSpan>,
+    ) -> BoxFuture<Result<Vec<LostSpan>>> {
+        let store = self.store();
+        Box::pin(async move { store?.abandon(&nodes, &planned).await })
     }
 
     fn replace_node(&self, old: StoreId, new: StoreId) -> BoxFuture<Result<String>> {

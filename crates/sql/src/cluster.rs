@@ -3,6 +3,7 @@
 //! The rows of its views come from whoever knows the cluster, the moment a query asks for them. Its functions
 //! are in `actions`.
 
+mod abandon;
 pub(crate) mod actions;
 mod insights;
 mod split;

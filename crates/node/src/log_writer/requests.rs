@@ -38,6 +38,11 @@ impl LogWriter {
             } => {
                 let _ = reply.send(self.change_members(shard, &changes, &descriptor));
             }
+            Request::Salvage {
+                ballot,
+                order,
+                reply,
+            } => self.salvage(ballot, order, reply)?,
             Request::MoveEnded { shard } => {
                 // Whoever has heard of the move hears of its end.
                 if let Some(member) = self.members.get_mut(&shard) {
@@ -353,7 +358,7 @@ impl LogWriter {
 
     /// Whether replicas of other shards here have keys of this one. They are older and know of fewer splits, or the
     /// copy is: one of the two has to be brought up to date first.
-    fn holds_keys_of(&self, descriptor: &ShardDescriptor) -> bool {
+    pub(super) fn holds_keys_of(&self, descriptor: &ShardDescriptor) -> bool {
         let mut others = self.members.values().map(|other| &other.record.descriptor);
         others.any(|other| other.id != descriptor.id && other.overlaps(descriptor))
     }
@@ -433,18 +438,24 @@ impl LogWriter {
         let _ = reply.send(true);
     }
 
-    /// A replica that has left its group: its log goes now, its rows are removed in the background.
-    pub(super) fn remove_member(&mut self, shard: ShardId) {
+    /// Ends a replica in memory.
+    pub(super) fn close_member(&mut self, shard: ShardId) -> Option<Box<Member>> {
         self.forget_wake(shard);
-        let Some(member) = self.members.remove(&shard) else {
-            return;
-        };
+        let member = self.members.remove(&shard)?;
         self.registry.replicas.remove(shard);
         self.revisions.gone(shard);
         member.replica.loop_ended();
         let locks = &self.registry.replicas.shared.locks;
         locks.end_waits_in(&member.record.descriptor);
         self.former.insert(shard, member.record.id);
+        Some(member)
+    }
+
+    /// A replica that has left its group: its log goes now, its rows are removed in the background.
+    pub(super) fn remove_member(&mut self, shard: ShardId) {
+        let Some(member) = self.close_member(shard) else {
+            return;
+        };
         let mut batch = WriteBatch::default();
         member.record.put(&mut batch);
         member.group.log().put_removal(&mut batch);

@@ -8,6 +8,7 @@ use super::system::{EventRow, NodeRow};
 use super::wire::Report;
 use crate::health::Fitness;
 use membership::service::{Event, Intent, State};
+use sharding::ShardDescriptor;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use types::{Result, StoreId};
 
@@ -32,6 +33,8 @@ pub(super) struct EventLog {
 const DRAINED: &str = "drained";
 /// A replica's rows are damaged; it will be copied again.
 const DAMAGED: &str = "damaged";
+/// A node has taken keys over whose shard had lost its majority.
+const SALVAGED: &str = "salvaged";
 /// Damaged replicas that are remembered as told. After more, one may be told of twice.
 const DAMAGED_KEPT: usize = 1000;
 
@@ -111,7 +114,10 @@ impl Manager {
                 at: self.time.now(),
                 store: event.store.0,
                 event: event.to.name().to_owned(),
-                detail: detail(event, node),
+                detail: match self.registry.fence.has(event.store) {
+                    true => "it was abandoned as lost".to_owned(),
+                    false => detail(event, node),
+                },
             });
         }
     }
@@ -130,6 +136,23 @@ impl Manager {
                     detail: "it holds no leases".to_owned(),
                 });
             }
+        }
+    }
+
+    /// Each with its detail. Every node hears of them, and the one in charge writes it down.
+    pub(super) fn note_heirs(&self, heirs: &[(ShardDescriptor, String)]) {
+        let mut log = self.events.lock();
+        if log.last.is_none() {
+            return;
+        }
+        for (heir, detail) in heirs {
+            log.push(EventRow {
+                number: 0,
+                at: self.time.now(),
+                store: heir.replicas.first().map_or(0, |it| it.store.0),
+                event: SALVAGED.to_owned(),
+                detail: detail.clone(),
+            });
         }
     }
 

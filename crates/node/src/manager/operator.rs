@@ -202,7 +202,8 @@ impl Preflight<'_> {
         let title = format!("node {} cannot be decommissioned", self.node);
         if !lost.is_empty() {
             return Err(refusal(title).detail(lost.join("\n")).hint(
-                "Start the nodes again that hold the other copies, and this one if it does not run.",
+                "Start the nodes again that hold the other copies, and this one if it does not run. \
+                 If they are lost for good, see `phantomdb node abandon --help`.",
             ));
         }
         let Some(first) = short.first() else {

@@ -75,6 +75,7 @@ impl Manager {
             {
                 self.meet(&nodes);
                 self.hear_of_own_intent(&nodes);
+                self.follow_fence(&nodes).await;
             }
             rounds = rounds.wrapping_add(1);
             let is_copying = self

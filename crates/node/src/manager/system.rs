@@ -15,6 +15,7 @@
 //! | 16                                 | the definitions of the scaling policies          |
 //! | 17                                 | the scaler's memory, and the change under way    |
 //! | 18 · number (8)                    | a decision of the scaler                         |
+//! | 19 · store (8)                     | a store that was abandoned                       |
 
 pub(super) mod recovery;
 pub(super) mod scaling;
@@ -46,6 +47,7 @@ const CLUSTER_VERSION: u16 = 13;
 const SCALING_POLICIES: u16 = 16;
 const SCALING_STATE: u16 = 17;
 const SCALING_DECISIONS: u16 = 18;
+const ABANDONED: u16 = 19;
 
 const VERSION: u8 = 1;
 /// How often a transaction on these rows is tried again that was refused for others' sake.
@@ -345,6 +347,15 @@ impl SystemRows {
             Ok((Some(node), Some(after), None))
         })
         .await
+    }
+
+    pub(crate) async fn abandon(&self, store: StoreId) -> Result<()> {
+        let row = encode(|out| put_varint(out, store.0));
+        self.write(key(ABANDONED, Some(store.0)), Some(row)).await
+    }
+
+    pub(crate) async fn abandoned(&self) -> Result<Vec<StoreId>> {
+        self.all(ABANDONED, |row| row.varint().map(StoreId)).await
     }
 
     /// How many copies each shard has had at least, so how many it shall have. Never lowered by itself.

@@ -409,7 +409,7 @@ impl Reply {
     }
 }
 
-pub(super) fn many<T>(
+pub(crate) fn many<T>(
     reader: &mut Reader,
     read: impl Fn(&mut Reader) -> Option<T>,
 ) -> Option<Vec<T>> {

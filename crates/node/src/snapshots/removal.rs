@@ -106,7 +106,7 @@ impl Snapshots {
         self.removing.lock().contains_key(&shard)
     }
 
-    pub(super) fn overlaps_removal(&self, descriptor: &ShardDescriptor) -> bool {
+    pub(crate) fn overlaps_removal(&self, descriptor: &ShardDescriptor) -> bool {
         let removing = self.removing.lock();
         removing.values().any(|other| other.overlaps(descriptor))
     }

@@ -3,6 +3,7 @@
 use super::Store;
 use crate::manager::{DecisionRow, PolicyRow};
 use cluster::scaling::{Actuator, Policy, Usage};
+use sharding::LostSpan;
 use std::sync::Arc;
 use types::{Result, StoreId};
 
@@ -40,6 +41,17 @@ impl Store {
     /// What decommissioning a node would take, in words, or the error that it would meet. Nothing is changed.
     pub async fn check_decommission(&self, node: StoreId) -> Result<String> {
         self.manager.check_decommission(node).await
+    }
+
+    /// The keys that have no majority without these nodes. Nothing is changed. 55000 if one of them is heard, or another is not.
+    pub async fn check_abandon(&self, lost: &[StoreId]) -> Result<Vec<LostSpan>> {
+        self.manager.check_abandon(lost).await
+    }
+
+    /// Shuts these nodes out for good, and returns the keys that are served again. Only keys that have no survivor in `planned`
+    /// may start empty. Fails as [`Store::check_abandon`] does, and can be repeated after any failure.
+    pub async fn abandon(&self, lost: &[StoreId], planned: &[LostSpan]) -> Result<Vec<LostSpan>> {
+        self.manager.abandon(lost, planned).await
     }
 
     /// Has `old` decommissioned. 55000 if `new` cannot take its place.

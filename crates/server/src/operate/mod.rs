@@ -4,6 +4,7 @@
 //! another when that one goes away). `picture` reads the cluster, `draw` prints it, `wait` follows a node that
 //! gives away what it has, and `progress` says how long that will take. `workload` is about statements, tables and sessions.
 
+mod abandon;
 mod backup;
 mod client;
 mod draw;
@@ -15,6 +16,7 @@ mod timeline;
 mod wait;
 pub mod workload;
 
+pub use abandon::AbandonArgs;
 pub use backup::{BackupArgs, RestoreArgs, backup, restore};
 pub use recover::RecoverArgs;
 pub use sagas::saga;
@@ -53,6 +55,7 @@ pub fn node(command: &NodeCommand) -> Result<ExitCode, String> {
             let function = format!("replace_node({}, {new})", old.node);
             order(client, old, &function, Some(Goal::Gone)).await
         }),
+        NodeCommand::Abandon(args) => abandon::abandon(args),
         NodeCommand::Cancel { reach, node } => {
             let action = NodeAction {
                 reach: reach.clone(),

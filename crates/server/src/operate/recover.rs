@@ -67,7 +67,7 @@ pub(super) fn recover(args: &RecoverArgs) -> Result<ExitCode, String> {
         return Ok(ExitCode::SUCCESS);
     }
     if !args.yes {
-        confirm()?;
+        confirm("recover")?;
     }
     let detail = match point {
         Timestamp::MAX => "from this node alone, with --inconsistent".to_owned(),
@@ -158,11 +158,11 @@ fn loss(survivor: &Survivor, point: Timestamp) -> String {
     text
 }
 
-fn confirm() -> Result<(), String> {
-    eprint!("Type \"recover\" to go on: ");
+pub(super) fn confirm(word: &str) -> Result<(), String> {
+    eprint!("Type \"{word}\" to go on: ");
     let mut answer = String::new();
     match std::io::stdin().read_line(&mut answer) {
-        Ok(_) if answer.trim() == "recover" => Ok(()),
+        Ok(_) if answer.trim() == word => Ok(()),
         _ => Err("not confirmed: nothing was changed".to_owned()),
     }
 }

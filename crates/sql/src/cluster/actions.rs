@@ -11,6 +11,7 @@ use super::SCHEMA;
 use crate::context::StatementContext;
 use crate::functions::{ScalarFunction, Volatility, signature};
 use crate::sagas;
+use sharding::LostSpan;
 use std::sync::{Arc, LazyLock};
 use txn::kv::{Key, Span};
 use types::env::BoxFuture;
@@ -32,6 +33,16 @@ pub trait ClusterActions: Send + Sync {
 
     /// Decommissions a node if the other one can take its place.
     fn replace_node(&self, old: StoreId, new: StoreId) -> BoxFuture<Result<String>>;
+
+    /// The keys that have no majority without these nodes. Nothing is changed.
+    fn check_abandon(&self, nodes: Vec<StoreId>) -> BoxFuture<Result<Vec<LostSpan>>>;
+
+    /// The cluster goes on without these nodes; the keys that are served again. No others start empty than `planned` says.
+    fn abandon_nodes(
+        &self,
+        nodes: Vec<StoreId>,
+        planned: Vec<LostSpan>,
+    ) -> BoxFuture<Result<Vec<LostSpan>>>;
 
     /// Makes or replaces a scaling policy of its definition in JSON. 22023 if that is wrong.
     fn set_scaling_policy(&self, name: String, definition: String) -> BoxFuture<Result<String>>;
@@ -104,17 +115,21 @@ impl Call {
 
     /// An argument as a node's number.
     fn node(&self, at: usize) -> Result<StoreId> {
-        let number = match self.arguments.get(at) {
-            Some(Datum::Int8(number)) => u64::try_from(*number).ok(),
-            _ => None,
-        };
-        number.map(StoreId).ok_or_else(|| {
-            Error::new(
-                SqlState::INVALID_PARAMETER_VALUE,
-                "a node's number is not negative",
-            )
-        })
+        node(self.arguments.get(at))
     }
+}
+
+pub(super) fn node(number: Option<&Datum>) -> Result<StoreId> {
+    let number = match number {
+        Some(Datum::Int8(number)) => u64::try_from(*number).ok(),
+        _ => None,
+    };
+    number.map(StoreId).ok_or_else(|| {
+        Error::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            "a node's number is not negative",
+        )
+    })
 }
 
 static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
@@ -136,6 +151,12 @@ static ACTIONS: LazyLock<Vec<Action>> = LazyLock::new(|| {
                 let (old, new) = (call.node(0)?, call.node(1)?);
                 shown(call.cluster()?.replace_node(old, new).await)
             })
+        }),
+        action("check_abandon(int8[]) text", |call| {
+            Box::pin(super::abandon::check(call))
+        }),
+        action("abandon_nodes(int8[], bool) text", |call| {
+            Box::pin(super::abandon::abandon(call))
         }),
         action("set_scaling_policy(text, jsonb) text", |call| {
             Box::pin(async move {

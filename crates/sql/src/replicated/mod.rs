@@ -29,7 +29,7 @@ pub(crate) mod routines;
 pub(crate) mod settling;
 mod showing;
 mod states;
-mod stored;
+pub(crate) mod stored;
 mod sweep;
 pub(crate) mod views;
 

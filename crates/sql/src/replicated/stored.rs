@@ -17,7 +17,7 @@ use txn::kv::{Key, LockMode, Span, WaitPolicy};
 use types::{Result, key};
 
 /// Just below that of sagas.
-const DATA_ID: u32 = key::FIRST_SEPARATE_TABLE_ID - 9;
+pub(crate) const DATA_ID: u32 = key::FIRST_SEPARATE_TABLE_ID - 9;
 const STREAMS: u16 = 1;
 const REPORTS: u16 = 2;
 const PROGRESS: u16 = 3;

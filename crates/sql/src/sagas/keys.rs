@@ -22,7 +22,7 @@ use types::{Error, Result, key};
 pub(crate) const PARTITIONS: usize = 8;
 
 /// Just below that of large objects, with room for their like in between.
-const DATA_ID: u32 = key::FIRST_SEPARATE_TABLE_ID - 8;
+pub(crate) const DATA_ID: u32 = key::FIRST_SEPARATE_TABLE_ID - 8;
 const REGISTRATIONS: u16 = 1;
 const VERSIONS: u16 = 2;
 const SAGA_KEYS: u16 = 3;

@@ -15,7 +15,7 @@ use txn::kv::{Key, Span};
 use types::{Result, key};
 
 /// Just below that of streams between clusters.
-const DATA_ID: u32 = key::FIRST_SEPARATE_TABLE_ID - 10;
+pub(crate) const DATA_ID: u32 = key::FIRST_SEPARATE_TABLE_ID - 10;
 const SUBSCRIPTIONS: u16 = 1;
 const TABLES: u16 = 2;
 

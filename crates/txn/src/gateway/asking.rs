@@ -354,7 +354,8 @@ fn no_lease_holder(shard: &ShardDescriptor, missing: &[StoreId], patience: Durat
         }
         missing => format!(
             "Nodes that cannot be reached: {}. It will answer again once most of its replicas are up \
-             and reach each other. If they are lost for good, see `phantomdb cluster recover --help`.",
+             and reach each other. If they are lost for good, see `phantomdb node abandon --help`, \
+             or for shard 1 `phantomdb cluster recover --help`.",
             list(&mut missing.iter().copied())
         ),
     };
