@@ -234,6 +234,9 @@ fn shards_go_on_after_an_interrupted_run_and_the_lost_stay_out() {
         while world.write(&BORDERS, 2).await.is_err() {}
         world.expect(&BORDERS, 2).await;
         assert_eq!(world.any().check_abandon(&lost).await.unwrap(), []);
+        while world.stores.values().any(|it| it.gone() != lost.into()) {
+            world.pass(200).await;
+        }
     });
 }
 

@@ -65,11 +65,10 @@ impl Manager {
         // Names of shards ascend, and each is given once.
         let ballot = self.rows.next_shard().await?.0;
         tracing::warn!(?lost, "nodes are abandoned");
-        for store in lost {
-            self.rows.abandon(*store).await?;
-        }
         self.survey(ballot, lost).await?;
         for store in lost {
+            // First, since a node looks for it only once, when it reads that the store is gone.
+            self.rows.abandon(*store).await?;
             self.rows.intend(*store, Intent::Gone).await?;
         }
         // Then no lease of theirs is left here, and all clocks are past every timestamp that they have given or promised.
@@ -266,19 +265,21 @@ impl Manager {
         Ok(inventory)
     }
 
-    /// A node that has joined later learns from the rows whom to fence.
-    pub(super) async fn follow_fence(&self, nodes: &[NodeRow]) {
-        let mut gone = nodes.iter().filter(|node| node.intent == Intent::Gone);
-        if gone.all(|node| self.registry.fence.has(node.store)) {
-            return;
+    /// Notes who has left. So a node that has joined later learns whom to fence.
+    pub(super) async fn note_gone(&self, nodes: &[NodeRow]) -> Result<()> {
+        let gone = nodes.iter().filter(|node| node.intent == Intent::Gone);
+        let mut gone = Vec::from_iter(gone.map(|node| node.store));
+        gone.retain(|store| *store != self.identity.store && !self.gone.lock().contains(store));
+        if gone.is_empty() {
+            return Ok(());
         }
-        let mut lost = self.rows.abandoned().await.unwrap_or_default();
-        lost.retain(|store| !self.registry.fence.has(*store));
-        if !lost.is_empty()
-            && let Err(error) = self.obey(NO_BALLOT, Order::Survey(lost)).await
-        {
-            tracing::warn!(%error, "abandoned nodes are not fenced yet");
+        let mut lost = self.rows.abandoned().await?;
+        lost.retain(|store| gone.contains(store));
+        if !lost.is_empty() {
+            self.obey(NO_BALLOT, Order::Survey(lost)).await?;
         }
+        self.gone.lock().extend(gone);
+        Ok(())
     }
 }
 

@@ -75,7 +75,9 @@ impl Manager {
             {
                 self.meet(&nodes);
                 self.hear_of_own_intent(&nodes);
-                self.follow_fence(&nodes).await;
+                if let Err(error) = self.note_gone(&nodes).await {
+                    tracing::debug!(%error, "nodes that have left are not noted yet");
+                }
             }
             rounds = rounds.wrapping_add(1);
             let is_copying = self
