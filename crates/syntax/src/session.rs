@@ -533,24 +533,36 @@ impl Parser<'_> {
         Ok(Statement::Maintenance { tag, relations })
     }
 
-    /// Only of an index or a table there is something to do.
     fn reindex(&mut self) -> Result<Statement> {
+        let mut concurrently = false;
         if self.at(Symbol::LeftParen) {
-            self.utility_options()?;
+            for (option, value) in self.utility_options()? {
+                if option == "concurrently" {
+                    concurrently = value.map_or(Ok(true), |it| boolean_option(&option, &it))?;
+                }
+            }
         }
         const KINDS: &[K] = &[K::Index, K::Table, K::Schema, K::Database, K::System];
         let Some(kind) = self.eat_any(KINDS) else {
             return Err(self.unexpected());
         };
-        self.eat(K::Concurrently);
-        let mut relations = Vec::new();
+        concurrently |= self.eat(K::Concurrently);
+        let mut relation = None;
         if matches!(kind, K::Index | K::Table) {
-            relations.push(self.relation_name()?);
+            relation = Some(self.relation_name()?);
         } else if kind == K::Schema || self.at_column_id() {
             self.column_id()?;
         }
-        let tag = "REINDEX";
-        Ok(Statement::Maintenance { tag, relations })
+        Ok(match kind {
+            K::System => Statement::Maintenance {
+                tag: "REINDEX",
+                relations: Vec::new(),
+            },
+            _ => Statement::Reindex {
+                relation,
+                concurrently,
+            },
+        })
     }
 
     /// Rows have no order on disk that could be changed.

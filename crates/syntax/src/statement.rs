@@ -121,10 +121,15 @@ pub enum Statement {
     Fetch(FetchStatement),
     /// `None`: all.
     CloseCursor(Option<String>),
-    /// VACUUM, ANALYZE, REINDEX, CLUSTER, CHECKPOINT: the tag, and relations that must exist.
+    /// VACUUM, ANALYZE, REINDEX SYSTEM, CLUSTER, CHECKPOINT: the tag, and relations that must exist.
     Maintenance {
         tag: &'static str,
         relations: Vec<(Option<String>, String)>,
+    },
+    Reindex {
+        /// A table or an index. `None`: a schema or the database.
+        relation: Option<(Option<String>, String)>,
+        concurrently: bool,
     },
     LockTable {
         relations: Vec<(Option<String>, String)>,

@@ -140,52 +140,78 @@ pub(super) async fn create_index(
     Ok("CREATE INDEX")
 }
 
-/// The kind that REINDEX builds an index as. `None`: it leaves it alone, as an ordered one whose build has not failed.
-pub fn rebuilt_as(table: &Table, index: &Index) -> Option<IndexKind> {
-    let kind = super::index_method::kind_of(table, index)?;
-    let is_in_order = index.is_usable() && index.is_ordered() && kind == index.kind;
-    (!is_in_order && !index.becomes_primary).then_some(kind)
+/// How REINDEX builds an index.
+pub enum Rebuild {
+    /// In its transaction, while writers wait. A job would leave the index's constraint unchecked for a time, and for good if it failed.
+    Locked,
+    /// As a new one of this kind: by a job, if the table is large.
+    As(IndexKind),
+    /// With new centroids.
+    Vector,
 }
 
-/// Builds the indexes of a table anew, or one of them, where that changes anything. Vector indexes get new centroids.
-pub async fn complete_indexes(
+impl Rebuild {
+    /// `None`: there is nothing to build.
+    pub fn of(table: &Table, index: &Index) -> Option<Rebuild> {
+        if index.vector().is_some() {
+            return Some(Rebuild::Vector);
+        }
+        let kind = super::index_method::kind_of(table, index).filter(|_| !index.becomes_primary)?;
+        match index.is_usable() && index.is_ordered() && kind == index.kind {
+            true => table.partitioning.is_none().then_some(Rebuild::Locked),
+            false => Some(Rebuild::As(kind)),
+        }
+    }
+}
+
+/// Builds indexes anew. Each is named after its table.
+pub async fn rebuild_indexes(
     d: &mut DdlContext<'_>,
-    table: ObjectId,
-    only: Option<ObjectId>,
+    indexes: &[(ObjectId, ObjectId)],
 ) -> Result<()> {
-    let mut table = d.lock_table(table).await?;
-    d.must_own(table.owner, "table", &table.name)?;
-    let is_large = online::is_for_job(d, &table).await?;
-    for at in 0..table.indexes.len() {
-        let index = &table.indexes[at];
-        if index.vector().is_some() && only.is_none_or(|only| only == index.oid) {
-            table = online::vectors::rebuild(d, table, at, is_large).await?;
-            continue;
-        }
-        let is_wanted = only.is_none_or(|only| only == index.oid);
-        let Some(kind) = rebuilt_as(&table, index).filter(|_| is_wanted) else {
-            continue;
-        };
-        if super::index_method::awaits_upgrade(d, &kind).await? {
-            continue;
-        }
-        // What a failed build has left waits for deletion already.
-        if index.ready {
-            rows::delete_index_entries(d, &table, index).await?;
-        }
-        let mut changed = (*table).clone();
-        changed.indexes[at].kind = kind;
-        let id = take_index_id(&mut changed)?;
-        changed.indexes[at].id = id;
-        changed.indexes[at].ready = true;
-        changed.indexes[at].valid = !is_large;
-        table = d.put_table(changed)?;
-        match is_large {
-            true => online::build_index(d, &table, at, true).await?,
-            false => rows::build_index(d, &table, at).await?,
+    for &(table, index) in indexes {
+        let table = d.lock_table(table).await?;
+        if let Some(at) = table.indexes.iter().position(|it| it.oid == index) {
+            rebuild_index(d, table, at).await?;
         }
     }
     Ok(())
+}
+
+async fn rebuild_index(d: &mut DdlContext<'_>, table: Arc<Table>, at: usize) -> Result<()> {
+    let index = &table.indexes[at];
+    let is_large = online::is_for_job(d, &table).await?;
+    let (kind, by_job) = match Rebuild::of(&table, index) {
+        Some(Rebuild::Vector) => {
+            return online::vectors::rebuild(d, table, at, is_large)
+                .await
+                .map(drop);
+        }
+        Some(Rebuild::Locked) => (index.kind.clone(), false),
+        Some(Rebuild::As(kind)) => (kind, is_large),
+        None => return Ok(()),
+    };
+    if super::index_method::awaits_upgrade(d, &kind).await? {
+        return Ok(());
+    }
+    if index.unique && index.is_usable() {
+        // Their writers look into its old entries.
+        d.lock_referencing(&table).await?;
+    }
+    // What a failed build has left waits for deletion already.
+    if index.ready {
+        rows::delete_index_entries(d, &table, index).await?;
+    }
+    let mut changed = (*table).clone();
+    let id = take_index_id(&mut changed)?;
+    let index = &mut changed.indexes[at];
+    (index.kind, index.id) = (kind, id);
+    (index.ready, index.valid) = (true, !by_job);
+    let table = d.put_table(changed)?;
+    match by_job {
+        true => online::build_index(d, &table, at, true).await,
+        false => rows::build_index(d, &table, at).await,
+    }
 }
 
 pub(super) fn missing_column(name: &str) -> Error {

@@ -112,7 +112,7 @@ pub(crate) use constraints::has_subquery;
 pub use constraints::{columns_used, parse_expression};
 pub use context::DdlContext;
 pub(crate) use index::columns_needed;
-pub use index::{complete_indexes, rebuilt_as};
+pub use index::{Rebuild, rebuild_indexes};
 pub use lock_order::LockOrder;
 pub use names::quote_ident;
 pub(crate) use routine::standard_body::constraints_of_body;

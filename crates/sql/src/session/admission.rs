@@ -74,6 +74,7 @@ fn kind_of(statement: &Statement) -> Kind {
         | Statement::DefineExtra(_)
         | Statement::Copy(_)
         | Statement::Fetch(_)
+        | Statement::Reindex { .. }
         | Statement::Maintenance { .. } => Kind::Counted,
         _ => Kind::Free,
     }

@@ -747,6 +747,7 @@ pub(super) fn looks_names_up(statement: &Statement) -> bool {
             | Statement::Copy(_)
             | Statement::Explain { .. }
             | Statement::Maintenance { .. }
+            | Statement::Reindex { .. }
             | Statement::LockTable { .. }
             | Statement::CreateTableAs { .. }
             | Statement::CreateTableAsExecute { .. }

@@ -326,6 +326,7 @@ fn step_statement(text: &str) -> Result<Statement> {
         | CreateMaterializedView { .. }
         | Refresh { .. }
         | Maintenance { .. }
+        | Reindex { .. }
         | LockTable { .. }
         | Set { .. }
         | SetTransaction { .. }

@@ -2,6 +2,7 @@
 //! prepared statements, maintenance.
 
 mod locking;
+mod reindex;
 mod table_as;
 
 use super::prepared::{Prepared, columns_changed, same_columns};
@@ -10,7 +11,6 @@ use super::transaction::{BlockState, SessionMark};
 use super::{Session, modes, run};
 use crate::access::Privileges;
 use crate::catalog::Relation;
-use crate::catalog::descriptor::Index;
 use crate::ddl::events::Subject;
 use crate::ddl::{self, DdlContext};
 use crate::query::type_names::from_text;
@@ -213,11 +213,15 @@ impl Session {
                             .rights(&self.catalog())
                             .require(table.object(), Privileges::MAINTAIN)?;
                     }
-                    if *tag == "REINDEX" {
-                        Box::pin(self.run_reindex(relation)).await?;
-                    }
                 }
                 tag
+            }
+            Statement::Reindex {
+                relation,
+                concurrently,
+            } => {
+                Box::pin(self.run_reindex(relation.as_ref(), *concurrently)).await?;
+                "REINDEX"
             }
             Statement::LockTable {
                 relations,
@@ -615,31 +619,6 @@ impl Session {
             true => self.with_short_waits(run).await,
             false => self.with_ddl(run).await,
         }
-    }
-
-    /// Ordered indexes are always in order, but for those whose build has failed.
-    async fn run_reindex(&mut self, relation: Relation) -> Result<()> {
-        let (table, index) = match relation {
-            Relation::Table(table) => (table, None),
-            Relation::Index(table, oid) => (table, Some(oid)),
-            Relation::View(_) | Relation::Sequence(_) => return Ok(()),
-        };
-        self.expr_settings
-            .authority
-            .rights(&self.catalog())
-            .require(table.object(), Privileges::MAINTAIN)?;
-        let wanted = |found: &Index| {
-            let is_rebuilt = found.vector().is_some() || ddl::rebuilt_as(&table, found).is_some();
-            is_rebuilt && index.is_none_or(|oid| oid == found.oid)
-        };
-        if !table.indexes.iter().any(wanted) {
-            return Ok(());
-        }
-        self.ensure_active();
-        self.refuse_if_read_only("REINDEX")?;
-        let oid = table.oid;
-        self.with_ddl(async |d: &mut DdlContext<'_>| ddl::complete_indexes(d, oid, index).await)
-            .await
     }
 
     pub(super) async fn run_extra_definition(
