@@ -143,6 +143,41 @@ async fn a_table_is_emptied_only_with_consent() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stream_of_a_lost_table_stops_at_the_loss() {
+    let (world, _) = world().await;
+    let mut client = world.client(0).await;
+    client.ok("CREATE TABLE t (id int)").await;
+    client
+        .ok("SELECT pg_create_logical_replication_slot('s', 'test_decoding')")
+        .await;
+    client.ok("INSERT INTO t VALUES (1)").await;
+    client.ok("SELECT phantom.abandon_nodes('{4}', true)").await;
+    client.ok("INSERT INTO t VALUES (2)").await;
+    let read = |upto: &str| {
+        format!(
+            "SELECT right(data, 1) FROM pg_logical_slot_get_changes('s', {upto}, NULL) WHERE data ~ 'INSERT'"
+        )
+    };
+    let error = client.run(&read("NULL")).await.unwrap_err();
+    assert_eq!(error.state.as_str(), "55000");
+    let words = error.fields.hint.as_deref().unwrap().split([' ', ',']);
+    let places = Vec::from_iter(
+        words
+            .filter(|it| it.contains('/'))
+            .map(|it| format!("'{it}'")),
+    );
+    assert_eq!(client.ok(&read(&places[0])).await, ["1"]);
+    client
+        .ok(&format!(
+            "SELECT pg_replication_slot_advance('s', {})",
+            places[1]
+        ))
+        .await;
+    assert_eq!(client.ok(&read("NULL")).await, ["2"]);
+    world.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_call_acts_once_each_time_it_runs() {
     let (world, notes) = world().await;
     let mut client = world.client(0).await;

@@ -6,6 +6,7 @@
 mod abandon;
 pub(crate) mod actions;
 mod insights;
+pub(crate) mod loss;
 mod split;
 
 pub use actions::ClusterActions;

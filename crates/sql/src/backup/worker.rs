@@ -9,6 +9,7 @@ use super::restoring::{self, Restoring};
 use super::retention;
 use super::writing::{self, Writing};
 use crate::cancel::CancelToken;
+use crate::cluster::loss;
 use crate::instance::Instance;
 use crate::jobs::{self, Job};
 use admission::Chore;
@@ -93,6 +94,17 @@ fn passes(error: &Error) -> bool {
     error.state != SqlState::SNAPSHOT_TOO_OLD && crate::session::worker::passes(error)
 }
 
+/// Rows that a backup had yet to read, or that a restore had written, may be gone.
+async fn refuse_after_loss(instance: &Instance, job: &Job) -> Result<()> {
+    match loss::last(&instance.coordinator).await? {
+        Some(at) if at.millis() as i64 > job.begun_micros / 1000 => Err(Error::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            "nodes were abandoned while the job ran",
+        )),
+        _ => Ok(()),
+    }
+}
+
 impl Worker {
     /// Takes the next step; after a failure, one of those that undo the work. Says how long to rest; `None`: nothing is left to
     /// this owner.
@@ -110,7 +122,10 @@ impl Worker {
         };
         let mut txn = instance.coordinator.begin(Isolation::ReadCommitted, false);
         let step = match (failure, &entry.task) {
-            (None, _) => self.advance(instance, &mut entry, &mut txn).await?,
+            (None, _) => {
+                refuse_after_loss(instance, job).await?;
+                self.advance(instance, &mut entry, &mut txn).await?
+            }
             (Some(_), Task::Backup(backup)) => writing::forget_files(entry.id, backup, &mut txn)?,
             (Some(_), Task::Restore(restore)) => restoring::undo(restore, &mut txn).await?,
         };

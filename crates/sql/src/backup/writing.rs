@@ -9,6 +9,7 @@ use super::sources::{Cursor, Pass, Sources};
 use super::worker::Step;
 use crate::catalog::descriptor::ObjectId;
 use crate::catalog::store;
+use crate::cluster::loss;
 use crate::instance::Instance;
 use crate::jobs::work::StoredKey;
 use crate::streams::{self, slots::is_kept};
@@ -207,7 +208,9 @@ async fn begin(
     let mut why_full = None;
     if let Some(last) = last.filter(|it| request.incremental && it.upto <= upto.0) {
         let age_millis = upto.millis().saturating_sub(Timestamp(last.base).millis());
-        if is_kept(shards, Timestamp(last.upto)).await? {
+        if loss::last(&instance.coordinator).await? > Some(Timestamp(last.upto)) {
+            why_full = Some("nodes were abandoned since the last one".to_owned());
+        } else if is_kept(shards, Timestamp(last.upto)).await? {
             // A full backup too: then no moment lies between two chains.
             summary.since = last.upto;
         } else {

@@ -19,6 +19,7 @@
 //! | 40 | name | a replication slot as JSON: [`crate::streams`] |
 //! | 41 | kind, id or name | backups, restores and their schedules: [`crate::backup`] |
 //! | 42 | lane | the newest messages there: [`crate::streams`] |
+//! | 43 | | the keys that were last lost with abandoned nodes, as JSON |
 //!
 //! A name row is what keeps two transactions from making the same name: whoever creates, renames or
 //! drops an object locks its name row first and reads the newest version under the lock. In the same
@@ -54,6 +55,7 @@ pub(crate) const STATISTICS: u32 = 21;
 pub(crate) const SLOTS: u32 = 40;
 pub(crate) const BACKUPS: u32 = 41;
 pub(crate) const MESSAGES: u32 = 42;
+pub(crate) const LOSSES: u32 = 43;
 pub(crate) const TRANSACTION_IDS: u32 = 67;
 /// Those that a backup has. A restore makes names and rules anew.
 pub(crate) const BACKED_UP: [u32; 3] = [DESCRIPTORS, COUNTERS, SEQUENCES];

@@ -1,6 +1,7 @@
 //! `phantom.check_abandon` and `phantom.abandon_nodes`. Stores know which keys are lost; here they become the tables of all databases.
 
 use super::actions::{Call, node};
+use super::loss;
 use crate::catalog::Catalog;
 use crate::ddl::quote_ident;
 use crate::pg_catalog::relations::schema_name;
@@ -26,9 +27,9 @@ If the nodes can be started again, do that instead. Once they are abandoned, the
 
 const AFTERWARDS: &str = "\
 Transactions may be left in part. For the tables above:
-  1. Build their indexes again (DROP and CREATE, not REINDEX), and add foreign keys from and to them again, which checks them.
+  1. Run REINDEX TABLE (without CONCURRENTLY), and add foreign keys from and to them again, which checks them.
   2. Check the application's own rules, and finish what pg_prepared_xacts shows.
-  3. Take a full backup, and copy the tables again to their subscribers.";
+  3. Take a backup, and copy the tables again to their subscribers: their change streams have stopped.";
 
 /// The plan, in lines.
 pub(super) async fn check(call: Call) -> Result<Datum> {
@@ -41,11 +42,16 @@ pub(super) async fn check(call: Call) -> Result<Datum> {
 /// What was done, in lines. The second argument allows shards of tables to start empty.
 pub(super) async fn abandon(call: Call) -> Result<Datum> {
     let (cluster, lost, catalog) = (call.cluster()?, nodes(&call)?, &call.context.catalog);
+    let (instance, _) = call.context.effects.session()?;
     let planned = cluster.check_abandon(lost.clone()).await?;
     if !matches!(call.arguments.get(1), Some(Datum::Bool(true))) {
         refuse_to_empty(catalog, &planned)?;
     }
-    let spans = cluster.abandon_nodes(lost, planned).await?;
+    loss::record(&instance.coordinator, &planned).await?;
+    let spans = cluster.abandon_nodes(lost, planned.clone()).await?;
+    let mut unplanned = spans.clone();
+    unplanned.retain(|span| !planned.iter().any(|it| it.contains(span)));
+    loss::record(&instance.coordinator, &unplanned).await?;
     let text = format!(
         "The nodes are abandoned.\n{}",
         report(catalog, &spans, AFTERWARDS)

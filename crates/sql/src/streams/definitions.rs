@@ -1,11 +1,12 @@
-//! The changes of the catalog in some time, commit by commit.
+//! The changes of the catalog and the losses in some time, commit by commit.
 
 use crate::catalog::descriptor::ObjectId;
 use crate::catalog::shared::CatalogChange;
 use crate::catalog::store;
+use crate::cluster::loss::{self, Loss};
 use std::collections::{BTreeSet, VecDeque};
 use txn::history::HistoryRequest;
-use txn::kv::{Key, Value};
+use txn::kv::{Key, Span, Value};
 use txn::{Coordinator, Sorter};
 use types::{Result, Timestamp, key};
 
@@ -23,6 +24,7 @@ pub(super) struct Defined {
     pub changes: Vec<CatalogChange>,
     /// The objects that were not there before.
     pub created: BTreeSet<ObjectId>,
+    pub loss: Option<Loss>,
 }
 
 impl Definitions {
@@ -32,7 +34,7 @@ impl Definitions {
         upto: Timestamp,
     ) -> Result<Definitions> {
         let span = store::span_of(&key::table_prefix(key::CATALOG_TABLE_ID));
-        let mut request = HistoryRequest::new(vec![span], after, upto);
+        let mut request = HistoryRequest::new(vec![span, Span::of_key(&loss::key())], after, upto);
         let mut sorted = Sorter::new(coordinator);
         loop {
             let page = coordinator.shards().history(&request).await?;
@@ -68,10 +70,15 @@ impl Definitions {
                 at,
                 changes: Vec::new(),
                 created: BTreeSet::new(),
+                loss: None,
             });
             if defined.at != at {
                 self.page.push_front((key, value));
                 return Ok(commit);
+            }
+            if key[TIMESTAMP_BYTES..] == loss::key()[..] {
+                defined.loss = Some(Loss::decode(&value[1..])?);
+                continue;
             }
             let oid = store::described(&key[TIMESTAMP_BYTES..])?;
             defined.created.extend((value[0] == 1).then_some(oid));

@@ -31,6 +31,11 @@ use types::{Error, Result, SqlState, Timestamp};
 
 /// Earlier definitions of tables that one window holds in memory; it ends early when it has so many.
 const WINDOW_STRETCHES: usize = 4096;
+/// Of commits that a stream cannot pass.
+const STOPS: [SqlState; 2] = [
+    SqlState::FEATURE_NOT_SUPPORTED,
+    SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+];
 
 /// See the module. After an error it is of no use.
 pub struct Feed {
@@ -134,9 +139,7 @@ impl Feed {
             let at = defined.at;
             match self.follow(defined, &mut draft).await {
                 // What was committed before it is told first. The next window meets the error again.
-                Err(error)
-                    if error.state == SqlState::FEATURE_NOT_SUPPORTED && self.read < at.prev() =>
-                {
+                Err(error) if STOPS.contains(&error.state) && self.read < at.prev() => {
                     let (instance, selection) =
                         (Arc::clone(&self.instance), self.selection.clone());
                     *self = Feed::open(instance, self.database, selection, self.read).await?;
@@ -169,6 +172,14 @@ impl Feed {
     /// Takes in one commit's definitions.
     async fn follow(&mut self, defined: Defined, draft: &mut Draft) -> Result<()> {
         let at = defined.at;
+        if let Some(loss) = &defined.loss
+            && let Some(source) = self
+                .sources
+                .values()
+                .find(|it| loss.overlaps(&it.codec.whole_span()))
+        {
+            return Err(changes_lost(source.table(), at));
+        }
         for change in defined.changes {
             change.apply(Arc::make_mut(&mut self.catalog));
         }
@@ -373,5 +384,16 @@ fn partitions_changed(partition: &Table, at: Timestamp) -> Error {
     .hint(format!(
         "Read the table again. Changes since {} can be read.",
         position::after(at)
+    ))
+}
+
+fn changes_lost(table: &Table, at: Timestamp) -> Error {
+    let message = format!(
+        "changes of table \"{}\" may be lost with abandoned nodes",
+        table.name
+    );
+    let [before, after] = [at.prev(), at].map(position::after);
+    Error::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).hint(format!(
+        "Read what is left up to {before}, go on from {after} (pg_replication_slot_advance), and copy the table again."
     ))
 }
