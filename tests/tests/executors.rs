@@ -95,11 +95,13 @@ const OVER_SUBPLANS: &[&str] = &[
     "SELECT x.a, count(y.b) OVER (ORDER BY x.a GROUPS 1 PRECEDING) b FROM @ x [|LEFT] JOIN @ y ON x.a = y.[a|b] WHERE ?x",
     "SELECT x.a, y.b FROM (SELECT * FROM @ x WHERE ?x) x FULL JOIN (SELECT * FROM @ y WHERE ?y) y ON x.a = y.a AND random() < 1",
     "SELECT twice(x.a) a, y.b FROM @ x JOIN @ y ON x.b = y.a WHERE ?x AND twice(y.b) [>|<] # AND ?y",
-    "SELECT x.a, twice(x.b) b FROM @ x WHERE ?x AND EXISTS (SELECT 1 FROM @ y WHERE y.a = x.b) ORDER BY 1, 2 LIMIT # + 1",
+    "SELECT x.a, twice(x.b) + floor(random())::int b FROM @ x WHERE ?x AND EXISTS (SELECT 1 FROM @ y WHERE y.a = x.b) ORDER BY 1, 2 LIMIT # + 1",
 ];
 
-/// With routines that are not volatile: one that only computes, and one that needs the session.
+/// With a routine that only computes, one that needs the session, and a volatile one.
 const WITH_ROUTINES: &[&str] = &[
+    "SELECT [twice|below](x.a) a, y.b FROM @ x [|LEFT] JOIN @ y ON x.b = y.a WHERE ?x ORDER BY x.a, 2 LIMIT # + 1",
+    "SELECT c a, y.b FROM @ x CROSS JOIN [twice|below](x.a) c [|LEFT] JOIN @ y ON y.a = [c|x.b] WHERE ?x",
     "SELECT [half|below](x.a) a, y.b FROM @ x [|LEFT] JOIN @ y ON x.b = y.a WHERE ?x AND [half|below](y.b) [>|<] # AND ?y",
     "SELECT x.a, y.b FROM @ x JOIN @ y ON y.a = [half|below](x.b) WHERE ?x",
     "SELECT x.a, [half|below](x.b) b FROM @ x WHERE ?x AND EXISTS (SELECT 1 FROM @ y WHERE y.a = x.b) ORDER BY 1, 2 LIMIT # + 1",

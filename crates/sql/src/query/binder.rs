@@ -89,6 +89,8 @@ pub(crate) struct Binder<'p> {
     pub calls_routines: bool,
     /// It has [`super::locking_calls`], which do not count for `has_effects`.
     pub locks_by_calls: bool,
+    /// It stands in a routine that is not volatile, and calls that again.
+    pub calls_itself: bool,
     pub locking: Vec<Locking>,
     qualifiers: BTreeSet<String>,
     pub common_tables: Vec<CommonTable>,
@@ -135,6 +137,8 @@ pub(crate) struct Parts {
     pub calls_routines: bool,
     /// It has [`super::locking_calls`], which do not count for `has_effects`.
     pub locks_by_calls: bool,
+    /// It stands in a routine that is not volatile, and calls that again.
+    pub calls_itself: bool,
     pub locking: Vec<Locking>,
     pub acts: Option<&'static Action>,
 }
@@ -151,6 +155,7 @@ impl<'p> Binder<'p> {
             volatility: Volatility::Immutable,
             has_effects: false,
             locks_by_calls: false,
+            calls_itself: false,
             changes_settings: false,
             calls_routines: false,
             locking: Vec::new(),
@@ -189,6 +194,7 @@ impl<'p> Binder<'p> {
             volatility: self.volatility,
             has_effects: self.has_effects,
             locks_by_calls: self.locks_by_calls,
+            calls_itself: self.calls_itself,
             calls_routines: self.calls_routines,
             locking: self.locking,
             acts: self.acts,

@@ -16,7 +16,8 @@
 mod function;
 mod settings;
 
-pub(super) use settings::{changes_settings, reads_settings};
+pub(super) use settings::changes_settings;
+pub(crate) use settings::reads_settings;
 
 use super::functions::FunctionUdf;
 use super::nested_function::{ListOf, SingleRow};
@@ -333,6 +334,9 @@ fn place(plan: LogicalPlan) -> DfResult<LogicalPlan> {
         placed.data()
     })
 }
+
+/// The function of [`columns_needed`].
+pub(crate) const NEEDED: &str = "needed";
 
 /// The same rows, under a condition that reads all columns. A volatile call is made even if its value is of no use.
 pub(super) fn all_columns_needed(input: Arc<LogicalPlan>) -> DfResult<LogicalPlan> {

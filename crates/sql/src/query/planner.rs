@@ -209,7 +209,10 @@ impl<'a> Planner<'a> {
         let row_plans = Arc::new(RowPlans::new(
             bound.plan,
             super::nested::runs_for_each_row(&plan),
-            parts.has_effects || parts.acts.is_some() || !parts.locking.is_empty(),
+            parts.has_effects && !parts.calls_routines
+                || parts.calls_itself
+                || parts.acts.is_some()
+                || !parts.locking.is_empty(),
         ));
         if let Some(acts) = parts.acts {
             super::actions::check_places(&plan, acts)?;

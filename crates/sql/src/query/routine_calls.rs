@@ -458,6 +458,7 @@ impl Binder<'_> {
         if super::locking_calls::is_one(&callee) {
             self.locks_by_calls = true;
         } else {
+            self.calls_itself |= is_recursive && volatility != Volatility::Volatile;
             self.has_effects |= is_recursive || volatility == Volatility::Volatile;
         }
         Ok(call)

@@ -4,6 +4,8 @@
 //! does not give it, the *attempt* fails, the session makes the call, its answer is kept, and the next attempt comes further. If the
 //! query goes to DataFusion after all, that finds the answers too: no call is made twice. Subqueries that lock rows
 //! (`query::locking_calls`) are called in the same way.
+//!
+//! Where a plan has stages (`rows::stages`), only its first few calls are replayed.
 
 use super::Callee;
 use crate::context::StatementContext;

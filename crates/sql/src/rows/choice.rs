@@ -8,7 +8,7 @@
 
 use super::planner::{Plan, Planned, Planner};
 use super::run::reads::Reads;
-use super::run::{Answer, Draws, Flow, Given, Stop, attempt};
+use super::run::{Answer, Draws, Flow, Given, Staged, Stop, attempt};
 use super::subplans::Subplans;
 use super::tables::Tables;
 use crate::context::StatementContext;
@@ -25,7 +25,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use txn::kv::{Key, Value};
-use types::{Datum, MaybeReady, Result, key};
+use types::{Datum, Error, MaybeReady, Result, SqlState, key};
 
 const WRONG_BY: f64 = 100.0;
 const PATIENCE: f64 = 3.0;
@@ -44,6 +44,8 @@ const CATCH_UP_WORK: f64 = 3000.0;
 const USUAL_DETOUR: f64 = 3.0;
 /// What exchanges may cost in any case. DataFusion's estimate is for columns in a cache, which those of other nodes often are not.
 const LEAST_DETOUR: f64 = 100_000.0;
+/// After so many calls that had to be replayed, the stages make the others. The first call at a place is never just tried.
+const REPLAYS_BEFORE_STAGES: usize = 3;
 /// How often a plan's statistics are looked at.
 const CHECK_MICROS: i64 = 1_000_000;
 /// After two executions in a row that were given up, only one in so many is tried.
@@ -78,7 +80,7 @@ pub struct RowPlans {
     tables: OnceLock<Tables>,
     /// Why no execution can run here.
     pub(super) refusal: OnceLock<&'static str>,
-    /// It was planned, and has calls that may need the session. If DataFusion runs it, that is as if it were refused.
+    /// It was planned, and has calls that may have to wait. If DataFusion runs it, that is as if it were refused.
     pub(super) calls_routines: AtomicBool,
     /// Of a query that is refused.
     pub(super) subplans: OnceLock<Subplans>,
@@ -171,8 +173,24 @@ impl<'a> Request<'a> {
                 Outcome::Rows(RowSource::counted(answer.rows, answer.memory))
             }
             Verdict::Refused(_) => Outcome::Unsupported,
+            // The direct executor may have a way.
+            Verdict::Costly(kept) if kept.plan.acts => Outcome::Unsupported,
             _ => Outcome::TooMany,
         })
+    }
+
+    /// Whether all calls may be made now, and nothing can force the execution to DataFusion afterwards.
+    fn allows_stages(&self, plan: &Plan, of: &RowPlans) -> bool {
+        let is_subplan = !std::ptr::eq(of, Arc::as_ptr(&self.query.row_plans));
+        let (queue, parts) = (self.ctx.queue.as_ref(), self.ctx.parts.as_ref());
+        let is_lent = || queue.is_none_or(|it| !it.lent.lock().has_ended());
+        plan.stages.is_some()
+            && self.rows == usize::MAX
+            && self.purpose != Purpose::Measure
+            && !self.query.takes_turns
+            && !is_subplan
+            && (of.tables().common.is_empty() || parts.is_none_or(|it| it.common_rows().is_none()))
+            && (!plan.calls_routines || is_lent())
     }
 
     /// For EXPLAIN: it runs only under `analyze`, and then counts for each node.
@@ -187,8 +205,8 @@ impl<'a> Request<'a> {
 }
 
 impl RowPlans {
-    /// `repeats`: DataFusion would run a part of the query for each row. `has_effects`: it locks rows or calls what does more
-    /// than give a value.
+    /// `repeats`: DataFusion would run a part of the query for each row. `has_effects`: it locks rows or has effects that
+    /// no stage can have.
     pub fn new(bound: LogicalPlan, repeats: bool, has_effects: bool) -> RowPlans {
         RowPlans {
             bound,
@@ -310,10 +328,13 @@ impl RowPlans {
             // DataFusion computes apart from the session, which then hears a cancel request at once. But it follows no index,
             // and plans long for the rows that it takes from a constant.
             let has_rows = !self.tables().stored.is_empty() || self.tables().has_sets;
+            let may_stage = request.allows_stages(&kept.plan, self);
             if kept.plan.growing.iter().any(|it| it.grows(params))
                 || !has_rows && kept.has_large_value(params)
             {
                 return Ok(Verdict::Refused("large values"));
+            } else if kept.plan.acts && !may_stage {
+                return Ok(Verdict::Refused("effects"));
             } else if !kept.is_cheaper(ctx) {
                 return Ok(Verdict::Costly(kept));
             } else if request.purpose == Purpose::Explain {
@@ -328,7 +349,7 @@ impl RowPlans {
                     most.min(SHORT_WORK.max(WRONG_BY * f64::from(kept.expected.load(Relaxed))))
                 }
             };
-            match kept.run(&given, &mut reads, limit).await {
+            match kept.run(&given, &mut reads, limit, may_stage).await {
                 Ok(answer) => {
                     if self.misses.load(Relaxed) > 0 {
                         self.misses.store(0, Relaxed);
@@ -400,7 +421,8 @@ impl RowPlans {
             }
             _ => plan(false)?,
         };
-        self.calls_routines.store(plan.calls_routines, Relaxed);
+        self.calls_routines
+            .store(plan.calls_routines || plan.acts, Relaxed);
         if self.repeats {
             plan.batch_work = f64::INFINITY;
         } else if self.tables().has_recursion {
@@ -478,8 +500,37 @@ impl Kept {
         view.shards.catch_up(&spans, view.at, saving)
     }
 
+    /// After a stage has run, it ends only with an answer or with [`Stop::Failed`].
+    async fn run(
+        &self,
+        given: &Given<'_>,
+        reads: &mut Reads,
+        limit: f64,
+        may_stage: bool,
+    ) -> Flow<Answer> {
+        let mut staged = self
+            .plan
+            .stages
+            .as_ref()
+            .filter(|_| may_stage)
+            .map(Staged::new);
+        let flow = self.make_attempts(given, reads, limit, &mut staged).await;
+        flow.map_err(|stop| match stop {
+            _ if !staged.as_ref().is_some_and(Staged::has_begun) => stop,
+            Stop::Failed(_) => stop,
+            Stop::TooMuchMemory => Error::new(SqlState::OUT_OF_MEMORY, "out of memory").into(),
+            _ => Error::internal("a query was given up after its calls").into(),
+        })
+    }
+
     /// Makes attempts until one has all its reads. What takes long does so on the threads for that.
-    async fn run(&self, given: &Given<'_>, reads: &mut Reads, limit: f64) -> Flow<Answer> {
+    async fn make_attempts(
+        &self,
+        given: &Given<'_>,
+        reads: &mut Reads,
+        mut limit: f64,
+        staged: &mut Option<Staged<'_>>,
+    ) -> Flow<Answer> {
         let expected = f64::from(self.expected.load(Relaxed));
         let mut is_long = expected > SHORT_WORK * 0.75 || self.has_large_value(given.params);
         let wanted = self.plan.calls_routines.then(Arc::<Wanted>::default);
@@ -490,7 +541,8 @@ impl Kept {
         };
         let mut draws = Draws::default();
         let mut catch_up_from = CATCH_UP_WORK;
-        while reads.exchanges <= MAX_EXCHANGES || reads.detour < CHAIN_DETOUR {
+        let (mut replays, mut may_give_up) = (0, true);
+        while !may_give_up || reads.exchanges <= MAX_EXCHANGES || reads.detour < CHAIN_DETOUR {
             let at_stake = expected.max(reads.detour / USUAL_DETOUR);
             if at_stake >= catch_up_from {
                 catch_up_from = 2.0 * at_stake;
@@ -504,6 +556,9 @@ impl Kept {
                 given,
                 reads,
                 &mut draws,
+                staged
+                    .as_ref()
+                    .filter(|_| self.plan.acts || replays >= REPLAYS_BEFORE_STAGES),
                 if is_long {
                     limit
                 } else {
@@ -512,15 +567,22 @@ impl Kept {
             ) {
                 void if reads.is_waiting() => {
                     drop(void);
-                    if reads.detour > LEAST_DETOUR.max(PATIENCE * self.rival_work(given.ctx)) {
+                    if may_give_up
+                        && reads.detour > LEAST_DETOUR.max(PATIENCE * self.rival_work(given.ctx))
+                    {
                         break;
                     }
-                    Box::pin(reads.exchange(given.ctx)).await?;
+                    Box::pin(reads.exchange(given.ctx, may_give_up)).await?;
                 }
                 Err(Stop::Failed(error)) if replay::is_wanted(&error) => match &wanted {
-                    Some(wanted) if Box::pin(wanted.answer(given.ctx)).await? => {}
+                    Some(wanted) if Box::pin(wanted.answer(given.ctx)).await? => replays += 1,
                     _ => break,
                 },
+                Err(Stop::Gathered(input)) => {
+                    (may_give_up, limit) = (false, f64::INFINITY);
+                    let staged = staged.as_mut().expect("the attempt was given them");
+                    Box::pin(staged.run(*input, given.ctx)).await?;
+                }
                 Err(Stop::TooMuchWork) if !is_long && limit > SHORT_WORK => is_long = true,
                 Ok(answer)
                     if !(expected * 0.75..=expected / 0.75 + 20.0).contains(&answer.work) =>

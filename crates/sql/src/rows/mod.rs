@@ -8,15 +8,17 @@
 //! DataFusion plans for each execution and reads tables whole, but takes nanoseconds for a row. This executor plans once and
 //! follows indexes from table to table, but takes a microsecond for a row. [`RowPlans`] compares the two estimates.
 //!
-//! **Guarantee:** an execution changes nothing and gives no row before it has all. So it can always begin again: when answers
+//! **Guarantee:** an attempt changes nothing and gives no row before it has all. So it can always begin again: when answers
 //! of other nodes have come (`run::reads`), on another thread when it takes long, with another plan when the estimates were
 //! wrong, or in DataFusion.
 //!
 //! What must not happen twice is kept from one attempt to the next: volatile values (`run::draws`), and the answers of calls that the
 //! session makes for it (`routines::replay`).
 //!
-//! It does not lock rows itself, or call volatile routines and sequences: [`crate::direct`] does that for one
-//! table, and DataFusion over the rows of `subplans`. Expressions, access paths and aggregates are those of the other executors.
+//! Volatile routines and sequences are called between attempts (`stages`), after which the execution keeps its plan and its executor.
+//! Where that cannot be done, DataFusion calls them over the rows of `subplans`.
+//!
+//! It does not lock rows itself. Expressions, access paths and aggregates are those of the other executors.
 
 mod ahead;
 mod bind;
@@ -28,6 +30,7 @@ mod plan;
 mod planner;
 mod relation;
 mod run;
+mod stages;
 mod subplans;
 mod tables;
 mod value;

@@ -15,6 +15,8 @@ pub struct Output {
     pub columns: Vec<Slot>,
     /// The slots that it takes from outside.
     pub reads: Vec<Slot>,
+    /// As its relation does.
+    pub acts: bool,
 }
 
 #[derive(Clone)]
@@ -25,6 +27,8 @@ pub struct Node {
     pub estimate: Estimate,
     /// The slots that it must provide. While the plan is made, all that it could; then those that are read.
     pub slots: Vec<Slot>,
+    /// All slots that may be read after it. Only plans with calls note them.
+    pub needed: Vec<Slot>,
 }
 
 #[derive(Clone)]
@@ -268,6 +272,16 @@ impl Limit {
 }
 
 impl Source {
+    pub fn columns(&self) -> &[Slot] {
+        match self {
+            Source::Values(_, columns)
+            | Source::Returned(_, columns)
+            | Source::Common(_, columns, _)
+            | Source::Recursion { columns, .. }
+            | Source::Working(_, columns) => columns,
+        }
+    }
+
     pub fn collect_reads(&self, out: &mut Vec<Slot>) {
         match self {
             Source::Values(rows, _) => out.extend(rows.iter().flatten().flat_map(|it| &it.reads)),
@@ -288,6 +302,23 @@ impl Step {
             Step::GroupingSets(sets) => &sets.aggregates,
             _ => &[],
         }
+    }
+
+    /// The slots that it adds to those of its input.
+    pub fn results(&self) -> Vec<Slot> {
+        let mut all = Vec::from_iter(self.aggregates().iter().map(|it| it.slot));
+        match self {
+            Step::Compute(values) | Step::Unnest { sets: values, .. } => {
+                all.extend(values.iter().map(|(slot, _)| slot))
+            }
+            Step::GroupingSets(sets) => {
+                all.extend(sets.keys.iter().map(|(_, shown)| shown));
+                all.extend(sets.masks.iter().map(|(slot, _)| slot));
+            }
+            Step::Window { window, .. } => all.push(window.slot),
+            _ => {}
+        }
+        all
     }
 
     /// Its expressions that may have subqueries.
@@ -350,12 +381,15 @@ impl Node {
     }
 
     /// Numbers the nodes, and takes out what is not `needed` by those that get its rows. Adds what it needs itself.
-    pub fn finish(&mut self, needed: &mut Vec<Slot>, nodes: &mut usize) {
+    pub fn finish(&mut self, needed: &mut Vec<Slot>, nodes: &mut usize, has_calls: bool) {
+        if has_calls {
+            self.needed.clone_from(needed);
+        }
         self.id = *nodes;
         *nodes += 1;
         if let Operator::Step(step, _) = &mut self.operator {
             if let Step::Compute(values) = step {
-                values.retain(|(slot, _)| needed.contains(slot));
+                values.retain(|(slot, value)| value.acts || needed.contains(slot));
             }
             step.collect_reads(needed);
         }
@@ -374,10 +408,10 @@ impl Node {
                 }
             }
             Operator::Source(source) => source.collect_reads(needed),
-            Operator::Step(_, input) => input.finish(needed, nodes),
+            Operator::Step(_, input) => input.finish(needed, nodes, has_calls),
             Operator::Loop { outer, inner, .. } => {
-                inner.finish(needed, nodes);
-                outer.finish(needed, nodes);
+                inner.finish(needed, nodes, has_calls);
+                outer.finish(needed, nodes, has_calls);
             }
             Operator::Union(parts, columns) => {
                 let kept: Vec<usize> = (0..columns.len())
@@ -387,7 +421,7 @@ impl Node {
                 for (part, own) in parts {
                     *own = kept.iter().map(|at| own[*at]).collect();
                     needed.extend(&*own);
-                    part.finish(needed, nodes);
+                    part.finish(needed, nodes, has_calls);
                 }
             }
         }

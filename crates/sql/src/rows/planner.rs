@@ -1,6 +1,7 @@
 //! From a bound query to a [`Plan`]: `bind` makes relations of it, and `optimize` nodes of those.
 
 use super::plan::Output;
+use super::stages::{self, Sites, Stages};
 use super::value::Slot;
 use super::{cost, optimize::Demand};
 use crate::context::StatementContext;
@@ -30,6 +31,9 @@ pub struct Plan {
     pub growing: Vec<Scalar>,
     /// Some that may need the session.
     pub calls_routines: bool,
+    /// It has calls that only its stages can make.
+    pub acts: bool,
+    pub stages: Option<Stages>,
     /// What it is expected to take, and what DataFusion would.
     pub work: f64,
     pub batch_work: f64,
@@ -95,6 +99,10 @@ pub struct Made {
     pub alternatives: usize,
     /// The slots of draws, but for those in what is sure to run only once.
     pub volatile: Vec<Slot>,
+    /// The calls that [act](stages::acts), and the slots that are computed with them.
+    pub sites: Sites,
+    pub acting: Vec<Slot>,
+    pub reads_settings: bool,
     /// The slots of all draws that lock rows.
     pub locking: Vec<Slot>,
     /// Rows that DataFusion would read of each table, by its first slot.
@@ -135,6 +143,15 @@ impl Planner<'_> {
                 ..Demand::ALL
             },
         )?;
+        let sites = std::mem::take(&mut self.made.sites);
+        let acts = !sites.is_empty();
+        let stages = (acts || self.made.calls_routines)
+            .then(|| stages::of(&output.node, sites))
+            .flatten();
+        // A routine may change a setting, which each attempt would read anew.
+        if acts && (stages.is_none() || self.made.reads_settings || self.runs_bodies) {
+            return Err(super::bind::REPEATED);
+        }
         let estimate = output.node.estimate;
         let Made {
             types,
@@ -169,6 +186,8 @@ impl Planner<'_> {
             nodes,
             growing,
             calls_routines,
+            acts,
+            stages,
             work,
             batch_work,
             assumed,
@@ -199,11 +218,13 @@ impl Planner<'_> {
         demand: Demand<'_>,
     ) -> Planned<Output> {
         let mut node = self.best(&relation, &[], demand).ok_or(TOO_LARGE)?;
-        node.finish(&mut columns.clone(), &mut self.made.nodes);
+        let has_calls = self.made.calls_routines || !self.made.sites.is_empty();
+        node.finish(&mut columns.clone(), &mut self.made.nodes, has_calls);
         Ok(Output {
             node,
             columns,
             reads: relation.reads,
+            acts: relation.acts,
         })
     }
 }

@@ -14,6 +14,8 @@ pub struct Relation {
     pub slots: Range<Slot>,
     /// The slots that it takes from outside.
     pub reads: Vec<Slot>,
+    /// One of its steps has a call that [acts](super::stages::acts).
+    pub acts: bool,
 }
 
 pub enum Kind {
@@ -106,6 +108,19 @@ impl Relation {
         reads.retain(|slot| !slots.contains(slot));
         reads.sort_unstable();
         reads.dedup();
-        Relation { kind, slots, reads }
+        let acts = match &kind {
+            Kind::Source(Source::Common(output, ..), _) => output.acts,
+            Kind::Table { .. } | Kind::Catalog(_) | Kind::Source(..) => false,
+            Kind::Join(join) => join.members.iter().any(|it| it.relation.acts),
+            Kind::Step(step, input) => input.acts || step.values().iter().any(|it| it.acts),
+            Kind::Ordered(_, input) | Kind::Barrier(input) => input.acts,
+            Kind::Union(parts, _) => parts.iter().any(|(part, _)| part.acts),
+        };
+        Relation {
+            kind,
+            slots,
+            reads,
+            acts,
+        }
     }
 }

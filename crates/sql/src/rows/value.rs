@@ -24,6 +24,8 @@ pub struct Value {
     pub is_hashable: bool,
     /// Another condition has been derived from it, by which the rows are estimated.
     pub is_counted: bool,
+    /// It has a call that [acts](super::stages::acts), outside of its subqueries.
+    pub acts: bool,
 }
 
 /// Conditions that all must hold, in the order in which they are tested.
@@ -100,6 +102,7 @@ impl Value {
         reads.sort_unstable();
         reads.dedup();
         Value {
+            acts: !super::stages::sites_of(&scalar).is_empty(),
             scalar,
             subqueries,
             reads,

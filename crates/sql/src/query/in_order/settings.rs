@@ -23,7 +23,7 @@ pub(in crate::query) fn changes_settings(items: &[Expr]) -> bool {
 }
 
 /// Also within a function of one expression.
-pub(in crate::query) fn reads_settings(function: &ScalarFunction) -> bool {
+pub(crate) fn reads_settings(function: &ScalarFunction) -> bool {
     match function.callee.as_ref().map(|it| &it.evaluation) {
         Some(Evaluation::Inline(body)) => body
             .any(&mut |it| matches!(it, Scalar::Call { function, .. } if reads_settings(function))),

@@ -7,11 +7,12 @@ use crate::arrow_bridge::sql_type_of;
 use crate::direct::{Scalar, comparison_of};
 use crate::functions::comparison::Comparison;
 use crate::functions::{ScalarFunction, Volatility};
-use crate::query::in_order::is_repeatable;
+use crate::query::in_order::{is_repeatable, reads_settings};
 use crate::query::routine_bodies::BodyCall;
 use crate::query::{FunctionUdf, grouping, series};
 use crate::rows::optimize::Demand;
 use crate::rows::planner::{Origin, Planned, Planner, Scope};
+use crate::rows::stages;
 use crate::rows::value::{Asked, Slot, Subquery, Test, Value};
 use datafusion::logical_expr::expr::SetQuantifier;
 use datafusion::logical_expr::{Expr, ExprSchemable, Operator};
@@ -61,6 +62,7 @@ impl Planner<'_> {
             return Ok(slot);
         }
         let slot = self.slot(type_of(expr, scope)?, Origin::Computed);
+        self.made.acting.extend(value.acts.then_some(slot));
         computed.push((slot, Arc::new(value)));
         Ok(slot)
     }
@@ -104,10 +106,19 @@ impl Planner<'_> {
             Scalar::Call { function, .. } if function.name == series::NAME => {
                 !std::ptr::eq(part, &scalar)
             }
+            Scalar::Call { function, .. } if stages::acts(function) => {
+                self.made.calls_routines |= function.callee.is_some();
+                self.made.sites.insert(Arc::as_ptr(function).addr());
+                false
+            }
             Scalar::Call { function, .. } if function.volatility == Volatility::Volatile => true,
             Scalar::Call { function, .. } if function.waits() => {
                 self.made.calls_routines = true;
                 !(function.callee.as_ref()).is_some_and(|it| it.can_be_replayed())
+            }
+            Scalar::Call { function, .. } => {
+                self.made.reads_settings |= reads_settings(function);
+                false
             }
             Scalar::Cast { cast, .. } => cast.rules.as_ref().is_some_and(|it| it.waits()),
             other => matches!(other, Scalar::Physical(_)),

@@ -25,6 +25,10 @@ impl Planner<'_> {
         if sides.iter().any(|(side, _)| !side.reads.is_empty()) {
             return Err("a full join whose side reads an outer row");
         }
+        // No condition reaches the sides, so they would make too many calls.
+        if sides.iter().any(|(side, _)| side.acts) {
+            return Err(super::REPEATED);
+        }
         let [left, right] = sides.map(|side| self.run_once(side, Demand::ALL));
         let sides = [left?, right?];
         let halves = vec![

@@ -23,11 +23,20 @@ impl Planner<'_> {
         }
         let (input, scope) = self.scoped(&group.input)?;
         let (input, keys) = self.project(input, &group.group_expr, &scope)?;
-        let aggregates: Arc<[Aggregate]> = group
+        let mut aggregates: Vec<Aggregate> = group
             .aggr_expr
             .iter()
             .map(|it| self.aggregate(it, &scope))
             .collect::<Planned<_>>()?;
+        // Calls get a step of their own, which a stage can have.
+        let mut calls = Vec::new();
+        for it in aggregates.iter_mut().filter(|it| it.filter.is_none()) {
+            calls.extend(
+                it.inputs
+                    .extract_if(.., |(_, it)| it.acts || it.scalar.waits()),
+            );
+        }
+        let input = self.over(input, Step::Compute(calls));
         let columns = keys
             .iter()
             .copied()
@@ -38,7 +47,7 @@ impl Planner<'_> {
                 input,
                 Step::Group {
                     keys,
-                    aggregates,
+                    aggregates: aggregates.into(),
                     sorted_by: None,
                 },
             ),

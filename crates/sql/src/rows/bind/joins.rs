@@ -25,7 +25,13 @@ impl Planner<'_> {
     pub(super) fn filter(&mut self, filter: &logical::Filter) -> Planned<Bound> {
         let first = self.next_slot();
         let (input, scope) = self.scoped(&filter.input)?;
-        let (may_repeat, is_closed) = (!self.is_volatile(&input), input.reads.is_empty());
+        if input.acts && self.only_keeps_calls(&filter.predicate, &scope) {
+            return Ok((restricted(input, Vec::new()).0, scope.1));
+        }
+        let (may_repeat, is_closed) = (
+            !self.is_volatile(&input) && !input.acts,
+            input.reads.is_empty(),
+        );
         let terms = split_conjunction(&filter.predicate);
         let mut join = match terms.iter().any(|it| is_unknown_comparison(it)) {
             true => Join::around(input),
@@ -35,7 +41,8 @@ impl Planner<'_> {
         for term in terms {
             match term {
                 Expr::Exists(it) if may_repeat && !it.negated => {
-                    let bound = self.inside(&it.subquery.subquery, &scope)?;
+                    let bound =
+                        self.without_acts(|own| own.inside(&it.subquery.subquery, &scope))?;
                     match self.is_volatile(&bound.0) {
                         true => volatile.push(self.exists(bound, false)?),
                         false => self.semi_join(&mut join, bound.0)?,
@@ -49,13 +56,18 @@ impl Planner<'_> {
                         && has_plain_equality(&it.subquery.subquery) =>
                 {
                     let operand = self.scalar(&it.expr, &scope)?;
-                    let bound = self.inside(&it.subquery.subquery, &scope)?;
+                    let bound =
+                        self.without_acts(|own| own.inside(&it.subquery.subquery, &scope))?;
                     self.join_values(&mut join, operand, bound)?;
                 }
                 _ => join
                     .conditions
                     .extend(self.conditions(Some(term), &scope, &mut volatile)?),
             }
+        }
+        // PostgreSQL would test it as soon as the tables that it reads are joined.
+        if join.members.len() > 1 && volatile.iter().any(|it| it.acts) {
+            return Err(REPEATED);
         }
         let rows = self.over(self.since(first, Kind::Join(join)), Step::Filter(volatile));
         // This may be the condition of a join, whose side must not draw again for each outer row.
@@ -125,7 +137,13 @@ impl Planner<'_> {
         for term in condition.into_iter().flat_map(split_conjunction) {
             let first = self.next_slot();
             let written = self.value(term, scope)?;
-            if self.draws_since(first) {
+            // The test of ON TRUE would stand between the steps of a stage.
+            if !self.made.sites.is_empty()
+                && matches!(written.scalar, Scalar::Constant(Datum::Bool(true)))
+            {
+                continue;
+            }
+            if written.acts || self.draws_since(first) {
                 volatile.push(Arc::new(written));
                 continue;
             }
@@ -197,10 +215,18 @@ impl Planner<'_> {
             [left_scope.1, right_columns].concat(),
         );
         let mut volatile = Vec::new();
-        let conditions = self.conditions(join.filter.as_ref(), &scope, &mut volatile)?;
+        let conditions =
+            self.without_acts(|it| it.conditions(join.filter.as_ref(), &scope, &mut volatile))?;
         let all = match (join.join_type, &join.on[..]) {
             (JoinType::Inner, []) => self.joined(left, right, conditions, false),
             _ if !volatile.is_empty() => return Err(REPEATED),
+            // What WHERE says of the other side's keys would not spare it any calls.
+            (JoinType::Left, _)
+                if right.acts && right.reads.is_empty() && !conditions.is_empty() =>
+            {
+                return Err(REPEATED);
+            }
+            (JoinType::Right, _) if left.acts => return Err(REPEATED),
             (JoinType::Left, []) => self.joined(left, right, conditions, true),
             (JoinType::Right, []) => self.joined(right, left, conditions, true),
             _ => return Err("a join of another kind"),
@@ -263,7 +289,7 @@ impl Planner<'_> {
         conditions: Conditions,
         is_left: bool,
     ) -> Join {
-        let members = if self.is_volatile(&right) {
+        let members = if self.is_volatile(&right) || right.acts && !right.reads.is_empty() {
             Join::around
         } else {
             Join::of

@@ -23,6 +23,7 @@ use crate::query::{barrier, limit, nested};
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, SortExpr};
 use std::sync::Arc;
 use types::SqlType;
+pub(super) use volatile::REPEATED;
 
 /// Bounds the depth of the stack, the time for planning, and what an execution allocates.
 const MAX_STEPS: usize = 400;
@@ -62,7 +63,9 @@ impl Planner<'_> {
             return self.project(limited, limit.shown, &scope);
         }
         match plan {
-            LogicalPlan::SubqueryAlias(alias) => self.relation(&alias.input),
+            LogicalPlan::SubqueryAlias(alias) => {
+                self.relation(&alias.input).map(|it| self.fenced(it))
+            }
             LogicalPlan::Subquery(lateral) => self.relation(&lateral.subquery),
             LogicalPlan::EmptyRelation(empty) if empty.produce_one_row => {
                 Ok((self.since(first, Kind::Join(Join::default())), Vec::new()))
@@ -102,11 +105,8 @@ impl Planner<'_> {
                     self.sort(input, on.sort_expr.as_deref().unwrap_or_default(), &scope)?;
                 let plain = Vec::from_iter(on.on_expr.iter().map(|it| ordered_value(it).0.clone()));
                 let (keyed, keys) = self.project(sorted, &plain, &scope)?;
-                self.project(
-                    self.over(keyed, Step::Distinct(keys)),
-                    &on.select_expr,
-                    &scope,
-                )
+                let first_rows = self.over(keyed, Step::Distinct(keys));
+                self.without_acts(|it| it.project(first_rows, &on.select_expr, &scope))
             }
             _ => Err("a step of another kind"),
         }
@@ -155,7 +155,10 @@ impl Planner<'_> {
             ties,
             gives_skipped: false,
         };
-        let input = self.with_limited_parts(input, &limit);
+        let input = match input.acts {
+            true => input,
+            false => self.with_limited_parts(input, &limit),
+        };
         Ok(self.over(input, Step::Limit(limit)))
     }
 
@@ -209,6 +212,10 @@ impl Planner<'_> {
         }
         let mut computed = Vec::new();
         let mut order = self.order_of(keys, scope, &mut computed)?;
+        // The select list would lie below the keys, and so below the sort.
+        if input.acts && !computed.is_empty() {
+            return Err(REPEATED);
+        }
         let input = self.over(input, Step::Compute(computed));
         let (input, later) = match input.kind {
             Kind::Step(Step::Compute(values), below) => {
@@ -232,7 +239,7 @@ impl Planner<'_> {
     /// `CASE WHEN $1 = 'name' THEN name END` sorts by a column, or not at all. `false`: the latter.
     fn fold_key(&mut self, key: &mut Order, computed: &Computed, input: &Relation) -> bool {
         let found = computed.iter().find(|(slot, _)| *slot == key.slot);
-        let Some((_, value)) = found.filter(|(_, it)| it.subqueries.is_empty()) else {
+        let Some((_, value)) = found.filter(|(_, it)| it.subqueries.is_empty() && !it.acts) else {
             return true;
         };
         match self.judge().value(&value.scalar) {

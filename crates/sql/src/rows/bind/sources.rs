@@ -197,7 +197,11 @@ impl Planner<'_> {
     pub(super) fn unnest(&mut self, unnest: &Unnest) -> Planned<Bound> {
         let is_flat = unnest.struct_type_columns.is_empty()
             && unnest.list_type_columns.iter().all(|(_, to)| to.depth == 1);
-        let (LogicalPlan::Projection(projection), true) = (&*unnest.input, is_flat) else {
+        let (below, condition) = match &*unnest.input {
+            LogicalPlan::Filter(it) if !self.runs_bodies => (&*it.input, Some(&it.predicate)),
+            other => (other, None),
+        };
+        let (LogicalPlan::Projection(projection), true) = (below, is_flat) else {
             return Err(UNKNOWN);
         };
         if let [(place, _)] = unnest.list_type_columns[..]
@@ -217,6 +221,9 @@ impl Planner<'_> {
             } else {
                 columns.push(self.slot_of(expr, &scope, &mut computed)?);
             }
+        }
+        if condition.is_some_and(|it| !self.only_keeps_calls(it, &scope)) {
+            return Err(UNKNOWN);
         }
         let input = self.over(input, Step::Compute(computed));
         Ok((

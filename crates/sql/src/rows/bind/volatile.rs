@@ -9,17 +9,21 @@
 //! - a subquery that reads nothing from outside and a WITH query run once anyway, and are not volatile for those who read them.
 //!
 //! Other places are refused. A subquery that locks rows for each outer row ([`locking_calls`]) is a draw too.
+//!
+//! Calls of volatile routines and sequences are no draws. They stay in their expressions, for [`crate::rows::stages`].
 
 use super::Bound;
 use super::sources::{in_memory, of_kept};
 use crate::functions::{ScalarFunction, Volatility};
-use crate::query::locking_calls;
+use crate::query::{FunctionUdf, in_order, locking_calls};
 use crate::rows::optimize::Demand;
-use crate::rows::plan::{Output, Source};
-use crate::rows::planner::{Origin, Planned, Planner};
+use crate::rows::plan::{Output, Source, Step};
+use crate::rows::planner::{Origin, Planned, Planner, Scope};
 use crate::rows::relation::{Kind, Relation};
 use crate::rows::value::Slot;
+use datafusion::logical_expr::Expr;
 use std::sync::Arc;
+use types::SqlType;
 
 /// Volatile functions that do nothing but give a value.
 const WITHOUT_EFFECTS: [&str; 7] = [
@@ -32,7 +36,7 @@ const WITHOUT_EFFECTS: [&str; 7] = [
     "uuidv7",
 ];
 
-pub(super) const REPEATED: &str =
+pub const REPEATED: &str =
     "a volatile call in a place that may run more or less often than it is written";
 
 pub(super) fn is_draw(function: &ScalarFunction) -> bool {
@@ -65,6 +69,43 @@ impl Planner<'_> {
         let first = self.next_slot();
         let bound = bind(self)?;
         (!self.draws_since(first)).then_some(bound).ok_or(REPEATED)
+    }
+
+    /// Binds a place in which no call may act.
+    pub(super) fn without_acts<T>(
+        &mut self,
+        bind: impl FnOnce(&mut Self) -> Planned<T>,
+    ) -> Planned<T> {
+        let before = self.made.sites.len();
+        let bound = bind(self)?;
+        (self.made.sites.len() == before)
+            .then_some(bound)
+            .ok_or(REPEATED)
+    }
+
+    /// A subquery in FROM makes its calls before its rows are sorted: no order passes a filter above calls.
+    pub(super) fn fenced(&self, (rows, columns): Bound) -> Bound {
+        if !rows.acts {
+            return (rows, columns);
+        }
+        let (first, fence) = (rows.slots.start, Step::Filter(Vec::new()));
+        (
+            self.since(first, Kind::Step(fence, Box::new(rows))),
+            columns,
+        )
+    }
+
+    /// Whether a condition is only there to keep calls that act, which this executor makes anyway.
+    pub(super) fn only_keeps_calls(&self, condition: &Expr, scope: &Scope) -> bool {
+        let Expr::ScalarFunction(call) = condition else {
+            return false;
+        };
+        let is_kept = |slot: &Slot| {
+            self.made.types[*slot] != SqlType::Void || self.made.acting.contains(slot)
+        };
+        FunctionUdf::of(&call.func)
+            .is_some_and(|it| it.function.callee.is_none() && it.function.name == in_order::NEEDED)
+            && scope.1.iter().all(is_kept)
     }
 
     /// The plan of a relation that reads nothing from outside, and that the caller will run only once.

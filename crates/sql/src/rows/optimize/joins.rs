@@ -68,6 +68,11 @@ impl Planner<'_> {
             many if many.len() > Set::BITS as usize => return None,
             _ => {}
         }
+        // A sort would come before the calls of a LATERAL query.
+        let calls_late = |it: &Relation| it.acts && !it.reads.is_empty();
+        if !demand.order.is_empty() && join.members.iter().any(|it| calls_late(&it.relation)) {
+            return None;
+        }
         let mut search = Search::new(join, own, conditions);
         let mut chain = self.best_chain(&mut search, demand, None)?;
         if demand.rows < chain.estimate.rows {
@@ -302,13 +307,29 @@ impl<'a> Search<'a> {
                     })
                     & !(1 << at)
             });
+        let mut needs: Vec<Set> = needs.collect();
+        // Whether calls are made beside a member without rows does not depend on estimates: they come first, unless they are
+        // written later and nothing is looked up by them.
+        let acts = |at: &usize| {
+            join.members[*at].relation.acts && optional[*at].is_none() && needs[*at] == 0
+        };
+        if let Some(at) = (0..needs.len()).find(acts) {
+            let own: Set = 1 << at;
+            let mut read = conditions.iter().map(|it| setting(&it.reads));
+            if at == 0 || read.any(|it| it & own != 0 && it != own) {
+                needs.iter_mut().for_each(|it| *it |= own);
+                needs[at] = 0;
+            } else {
+                needs[at] = own - 1;
+            }
+        }
         let conditions = conditions
             .into_iter()
             .map(|it| (Arc::clone(&it), setting(&it.reads)))
             .collect();
         Search {
             join,
-            needs: needs.collect(),
+            needs,
             optional,
             conditions,
             known: BTreeMap::new(),

@@ -69,6 +69,7 @@ impl Node {
             operator,
             estimate,
             slots: Vec::new(),
+            needed: Vec::new(),
         }
     }
 
@@ -105,6 +106,14 @@ impl Planner<'_> {
         }
         if conditions.iter().any(|it| !it.reads_any(&relation.slots)) {
             return self.gated(relation, conditions, demand);
+        }
+        // A stage runs once.
+        if relation.acts
+            && demand.loops > 1.0
+            && demand.order.is_empty()
+            && relation.reads.is_empty()
+        {
+            return self.hashed(relation, conditions);
         }
         let repeated = super::with_stack(|| self.for_each_loop(relation, conditions, demand));
         let may_keep = demand.loops > 1.0

@@ -28,6 +28,10 @@ impl Planner<'_> {
                 !values.iter().any(|(slot, _)| it.reads.contains(slot))
             }
             Step::Limit(_) => false,
+            // A fence. PostgreSQL makes joins of such conditions, above the subquery.
+            Step::Filter(none) if none.is_empty() => {
+                it.subqueries.iter().all(|it| it.is_value_without(own))
+            }
             Step::Filter(_) => true,
             _ => {
                 it.reads_any(own)
@@ -40,12 +44,19 @@ impl Planner<'_> {
         });
         let demand = self.before(&above, relation, demand);
         let node = match step {
+            Step::Compute(values)
+                if demand.order.is_empty() && values.iter().any(|(_, it)| it.acts) =>
+            {
+                let node = self.best(input, &below, demand)?;
+                return Some(self.acting(node, values, &above, relation));
+            }
             Step::Compute(values) | Step::Unnest { sets: values, .. } => {
                 let sorts_by_own = values
                     .iter()
                     .any(|(slot, _)| demand.order.iter().any(|key| key.slot == *slot));
-                // A table may have an index of the expression.
-                if sorts_by_own && !input.is_table() {
+                let sorts_calls = !demand.order.is_empty() && values.iter().any(|(_, it)| it.acts);
+                // A table may have an index of the expression, or one that needs no sort before the calls.
+                if (sorts_by_own || sorts_calls) && !input.is_table() {
                     return None;
                 }
                 let node = self.best(input, &below, demand)?;
@@ -59,6 +70,8 @@ impl Planner<'_> {
                 }
                 node.then(step.clone(), estimate)
             }
+            // Calls come before a sort: see also `Planner::fenced`.
+            Step::Filter(_) if relation.acts && !demand.order.is_empty() => return None,
             Step::Filter(volatile) => {
                 let node = self.best(input, &below, self.before(volatile, relation, demand))?;
                 self.filtered(node, volatile.clone(), relation)
@@ -77,11 +90,12 @@ impl Planner<'_> {
             }
             Step::Limit(limit) => self.limited(limit.clone(), input, &[], demand)?,
             Step::Distinct(keys)
-                if keys.iter().all(|key| {
-                    below
-                        .iter()
-                        .any(|it| it.fixes(own).is_some_and(|(slot, _)| slot == *key))
-                }) =>
+                if !input.acts
+                    && keys.iter().all(|key| {
+                        below
+                            .iter()
+                            .any(|it| it.fixes(own).is_some_and(|(slot, _)| slot == *key))
+                    }) =>
             {
                 self.limited(Limit::one_row(), input, &below, demand)?
             }
@@ -102,6 +116,32 @@ impl Planner<'_> {
             _ => return None,
         };
         Some(self.filtered(node, above, relation))
+    }
+
+    /// Computes values of which some act. As in PostgreSQL, conditions on the others are tested before those.
+    fn acting(
+        &self,
+        input: Node,
+        values: &[(Slot, Arc<Value>)],
+        conditions: &[Arc<Value>],
+        relation: &Relation,
+    ) -> Node {
+        let (late, early) = split(conditions, |it| {
+            values
+                .iter()
+                .any(|(slot, value)| value.acts && it.reads.contains(slot))
+        });
+        let is_tested =
+            |(slot, _): &(Slot, Arc<Value>)| early.iter().any(|it| it.reads.contains(slot));
+        let (tested, others): (Vec<_>, Vec<_>) = values.iter().cloned().partition(is_tested);
+        let halves = [(tested, early), (others, late)].into_iter();
+        halves
+            .filter(|(values, _)| !values.is_empty())
+            .fold(input, |node, (values, conditions)| {
+                let step = Step::Compute(values);
+                let estimate = step.values().into_iter().fold(node.estimate, evaluating);
+                self.filtered(node.then(step, estimate), conditions, relation)
+            })
     }
 
     /// Over all rows, or over as many as it takes of an input that has the window's order.
@@ -241,7 +281,7 @@ impl Planner<'_> {
                     ..demand
                 },
             )?;
-        } else if keys.is_empty() {
+        } else if keys.is_empty() && !input.acts {
             let extremes = self.extreme_rows(aggregates, input, conditions, demand);
             node = demand.all_rows().cheapest([Some(node), extremes])?;
         }

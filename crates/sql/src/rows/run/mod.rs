@@ -13,6 +13,7 @@ mod scan;
 mod search;
 mod sort;
 mod sources;
+mod stages;
 mod values;
 mod windows;
 
@@ -33,6 +34,7 @@ use kept::{Rows, Table};
 use reads::Reads;
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
+pub use stages::Staged;
 use std::cell::Cell;
 use std::rc::Rc;
 use types::{Datum, Error, Row, SqlType};
@@ -55,6 +57,8 @@ pub enum Stop {
     BegunInBatches,
     /// It needs all rows of the system catalog with this number, and was given outdated ones.
     Outdated(usize),
+    /// It has come to a stage that has not run.
+    Gathered(Box<stages::Gathered>),
     Failed(Error),
 }
 
@@ -110,6 +114,7 @@ pub struct Execution<'e> {
     catalogs: &'e [CatalogSource],
     reads: &'e mut Reads,
     draws: &'e mut Draws,
+    staged: Option<&'e Staged<'e>>,
     slots: Row,
     states: Vec<State>,
     cursors: cursors::Cursors<'e>,
@@ -137,6 +142,7 @@ pub fn attempt(
     given: &Given<'_>,
     reads: &mut Reads,
     draws: &mut Draws,
+    staged: Option<&Staged<'_>>,
     max_work: f64,
 ) -> Flow<Answer> {
     draws.rewind();
@@ -149,6 +155,7 @@ pub fn attempt(
         catalogs: given.catalogs,
         reads,
         draws,
+        staged,
         slots,
         states: vec![State::Counted(0); plan.nodes],
         cursors: cursors::Cursors::new(&given.ctx.view, plan.nodes),
@@ -159,7 +166,7 @@ pub fn attempt(
         scans: SmallVec::new(),
         peak_bytes: 0,
         held: Rc::default(),
-        max_bytes: if plan.batch_work.is_finite() {
+        max_bytes: if plan.batch_work.is_finite() && !staged.is_some_and(Staged::has_begun) {
             MAX_BYTES
         } else {
             usize::MAX
@@ -178,6 +185,7 @@ pub fn attempt(
     });
     let is_last = match &flow {
         Err(Stop::Failed(error)) => !crate::routines::replay::is_wanted(error),
+        Err(Stop::Gathered(_)) => true,
         other => other.is_ok(),
     };
     if execution.reads.is_waiting() {
@@ -193,7 +201,7 @@ pub fn attempt(
     Ok(Answer {
         rows,
         memory: execution.memory,
-        work: execution.work,
+        work: execution.work + staged.map_or(0.0, |it| it.work),
         measured: execution.measured,
         exchanges: execution.reads.exchanges,
     })
@@ -201,6 +209,9 @@ pub fn attempt(
 
 impl<'e> Execution<'e> {
     fn run(&mut self, node: &Node, consumer: Consumer<'_, 'e>) -> Flow {
+        if let Some(staged) = self.staged.filter(|it| it.stages.contains_key(&node.id)) {
+            return self.stage(staged, node.id, consumer);
+        }
         if self.measured.is_empty() {
             return self.operate(node, consumer);
         }

@@ -85,8 +85,8 @@ impl Reads {
         keys.filter_map(|key| Some(u32::from_be_bytes(*key.first_chunk()?)))
     }
 
-    /// Sends what is waiting, and keeps the answers.
-    pub async fn exchange(&mut self, ctx: &StatementContext) -> Flow {
+    /// Sends what is waiting, and keeps the answers. `may_give_up`: DataFusion can still take the query.
+    pub async fn exchange(&mut self, ctx: &StatementContext, may_give_up: bool) -> Flow {
         self.exchanges += 1;
         self.unanswered.clear();
         self.most_so_far = self.most_so_far.max(self.waiting.len());
@@ -119,7 +119,9 @@ impl Reads {
             let memory = self
                 .memory
                 .get_or_insert_with(|| ctx.large_values.kept_rows());
-            if memory.add_bytes(size_of::<Found>() + bytes).is_err() || memory.bytes() > MAX_BYTES {
+            if memory.add_bytes(size_of::<Found>() + bytes).is_err()
+                || may_give_up && memory.bytes() > MAX_BYTES
+            {
                 return Err(Stop::TooMuchMemory);
             }
         }

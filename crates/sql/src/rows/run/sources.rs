@@ -2,6 +2,7 @@
 
 use super::kept::{Rows, Table};
 use super::{Consumer, Execution, Flow, Stop};
+use crate::context::StatementContext;
 use crate::direct::Scalar;
 use crate::direct::access::List;
 use crate::query::common_rows::{Begun, Key, Whole};
@@ -11,9 +12,9 @@ use crate::rows::plan::{Node, Output, Source};
 use crate::rows::value::{Slot, Value};
 use std::rc::Rc;
 use std::sync::Arc;
-use types::{Array, Datum, Error, Row};
+use types::{Array, Datum, Error, Result, Row};
 
-enum Set {
+pub(super) enum Set {
     Null,
     Array(Arc<Array>),
     Series(Box<Series>),
@@ -209,16 +210,8 @@ impl<'e> Execution<'e> {
             .map(|(_, value)| self.set(value))
             .collect::<Flow<_>>()?;
         for number in 0.. {
-            let mut has_row = keeps_row && number == 0;
-            for (set, (slot, _)) in sets.iter_mut().zip(values) {
-                let element = match set {
-                    Set::Null => None,
-                    Set::Array(array) => array.elements.get(number).cloned(),
-                    Set::Series(series) => series.next()?,
-                };
-                has_row |= element.is_some();
-                self.slots[*slot] = element.unwrap_or(Datum::Null);
-            }
+            let has_row = next_elements(&mut sets, values, number, &mut self.slots)?
+                || keeps_row && number == 0;
             if !has_row {
                 break;
             }
@@ -230,28 +223,53 @@ impl<'e> Execution<'e> {
 
     fn set(&mut self, value: &Value) -> Flow<Set> {
         self.run_subqueries(value)?;
+        Ok(Set::of(&value.scalar, &self.slots, self.ctx)?)
+    }
+}
+
+impl Set {
+    pub fn of(scalar: &Scalar, slots: &[Datum], ctx: &StatementContext) -> Result<Set> {
+        let eval = |it: &Scalar| it.eval(slots, slots, ctx);
         if let Scalar::Call {
             function,
             arguments,
             ..
-        } = &value.scalar
+        } = scalar
             && function.name == series::NAME
         {
-            let bounds: Row = arguments
-                .iter()
-                .map(|it| self.eval(it))
-                .collect::<Flow<_>>()?;
+            let bounds: Row = arguments.iter().map(eval).collect::<Result<_>>()?;
             return Ok(if bounds.iter().any(Datum::is_null) {
                 Set::Null
             } else {
-                Set::Series(Box::new(Series::new(self.ctx, &bounds)?))
+                Set::Series(Box::new(Series::new(ctx, &bounds)?))
             });
         }
-        Ok(match self.eval(&value.scalar)? {
+        Ok(match eval(scalar)? {
             Datum::Array(array) => Set::Array(array),
             _ => Set::Null,
         })
     }
+}
+
+/// Puts the elements that follow `number` others into the slots of `values`. Returns whether any set has one.
+#[inline]
+pub(super) fn next_elements(
+    sets: &mut [Set],
+    values: &[(Slot, Arc<Value>)],
+    number: usize,
+    slots: &mut [Datum],
+) -> Result<bool> {
+    let mut has_any = false;
+    for (set, (slot, _)) in sets.iter_mut().zip(values) {
+        let element = match set {
+            Set::Null => None,
+            Set::Array(array) => array.elements.get(number).cloned(),
+            Set::Series(series) => series.next()?,
+        };
+        has_any |= element.is_some();
+        slots[*slot] = element.unwrap_or(Datum::Null);
+    }
+    Ok(has_any)
 }
 
 fn distinct(mut rows: Vec<u32>) -> Vec<u32> {

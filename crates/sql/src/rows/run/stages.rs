@@ -1,0 +1,225 @@
+//! Running a [stage](crate::rows::stages): an attempt gathers its input, and its calls are made between two attempts.
+
+use super::sources::{Set, next_elements};
+use super::{Consumer, Execution, Flow, Stop};
+use crate::context::StatementContext;
+use crate::direct::scalar::is_large;
+use crate::query::KeptRows;
+use crate::rows::plan::Step;
+use crate::rows::stages::{Stage, Stages};
+use crate::rows::value::Slot;
+use crate::waiting::settled;
+use futures::future::BoxFuture;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use types::{Datum, Result, Row};
+
+/// Rows between two pauses.
+const PAUSE_ROWS: usize = 128;
+
+/// The stages of one execution.
+pub struct Staged<'p> {
+    pub(super) stages: &'p Stages,
+    /// The rows of those that have run.
+    done: BTreeMap<usize, (Vec<Row>, KeptRows)>,
+    /// Of gathering their inputs.
+    pub(super) work: f64,
+}
+
+/// What a stage begins with.
+pub struct Gathered {
+    node: usize,
+    rows: Vec<Row>,
+    slots: Row,
+    /// For each step, the numbers of the rows that it lets through.
+    ranges: Vec<Range<usize>>,
+    work: f64,
+    _memory: KeptRows,
+}
+
+/// Rows on their way through the steps.
+struct Passage<'a> {
+    stage: &'a Stage,
+    ctx: &'a StatementContext,
+    slots: Row,
+    /// As in [`Gathered`], but counted from the next row.
+    ranges: Vec<Range<usize>>,
+    rows: Vec<Row>,
+    memory: KeptRows,
+    turns: usize,
+}
+
+impl<'p> Staged<'p> {
+    pub fn new(stages: &'p Stages) -> Self {
+        Staged {
+            stages,
+            done: BTreeMap::new(),
+            work: 0.0,
+        }
+    }
+
+    /// Calls have been made. From then on the execution keeps its plan and its executor.
+    pub fn has_begun(&self) -> bool {
+        !self.done.is_empty()
+    }
+
+    /// Makes the calls of a stage, and keeps its rows.
+    pub async fn run(&mut self, input: Gathered, ctx: &StatementContext) -> Result<()> {
+        let (stage, ctx) = (&self.stages[&input.node], &ctx.with_calls());
+        let mut passage = Passage {
+            stage,
+            ctx,
+            slots: input.slots,
+            ranges: input.ranges,
+            rows: Vec::new(),
+            memory: ctx.large_values.kept_rows(),
+            turns: 0,
+        };
+        let mut rows = input.rows.into_iter();
+        while let Some(row) = rows.next().filter(|_| passage.wants_more(0)) {
+            ctx.expect_rows(rows.len() + 1);
+            if row.iter().any(is_large) {
+                ctx.pause().await?;
+            }
+            for (slot, value) in stage.taken.iter().zip(row) {
+                passage.slots[*slot] = value;
+            }
+            passage.pass(0).await?;
+        }
+        self.work += input.work;
+        self.done.insert(input.node, (passage.rows, passage.memory));
+        Ok(())
+    }
+}
+
+impl<'e> Execution<'e> {
+    /// Gives the rows of the stage that ends at this node, or ends the attempt with its input.
+    pub(super) fn stage(
+        &mut self,
+        staged: &Staged<'_>,
+        node: usize,
+        consumer: Consumer<'_, 'e>,
+    ) -> Flow {
+        let stage = &staged.stages[&node];
+        if let Some((rows, _)) = staged.done.get(&node) {
+            return rows.iter().try_for_each(|row| {
+                self.restore(&stage.given, row)?;
+                consumer(self)
+            });
+        }
+        let range = |step: &Step| match step {
+            Step::Limit(limit) => self.range(limit),
+            _ => Ok(0..usize::MAX),
+        };
+        let ranges: Vec<_> = stage.steps.iter().map(range).collect::<Flow<_>>()?;
+        if ranges.iter().any(Range::is_empty) {
+            return Ok(());
+        }
+        let choosing = stage
+            .steps
+            .iter()
+            .position(|it| !matches!(it, Step::Compute(_)));
+        let most = choosing.map_or(usize::MAX, |at| ranges[at].end);
+        let (mut rows, values, before) = (Vec::new(), stage.steps[0].values(), self.work);
+        self.run_while(&stage.input, &mut |it| {
+            values
+                .iter()
+                .try_for_each(|value| it.run_subqueries(value))?;
+            rows.push(it.values(&stage.taken).cloned().collect());
+            it.hold(it.bytes_of(&stage.taken))?;
+            Ok(rows.len() < most)
+        })?;
+        Err(Stop::Gathered(Box::new(Gathered {
+            node,
+            rows,
+            slots: self.slots.clone(),
+            ranges,
+            work: self.work - before,
+            _memory: std::mem::take(&mut self.memory),
+        })))
+    }
+}
+
+impl Passage<'_> {
+    /// Whether no limit from this step on has all its rows.
+    fn wants_more(&self, first: usize) -> bool {
+        !self.ranges[first..].iter().any(Range::is_empty)
+    }
+
+    /// Takes the present row through the steps from this one on.
+    fn pass(&mut self, first: usize) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let (stage, ctx) = (self.stage, self.ctx);
+            self.turns += 1;
+            if self.turns.is_multiple_of(PAUSE_ROWS) {
+                ctx.pause().await?;
+            }
+            for at in first..stage.steps.len() {
+                if !self.step(at).await? {
+                    return Ok(());
+                }
+            }
+            self.keep(&stage.given)
+        })
+    }
+
+    /// Whether the row goes on. All expressions of a step are settled together, since they may have copies of one call.
+    async fn step(&mut self, at: usize) -> Result<bool> {
+        let (stage, slots) = (self.stage, &mut self.slots);
+        match &stage.steps[at] {
+            Step::Compute(values) => {
+                let compute = |ctx: &StatementContext| {
+                    for (slot, value) in values {
+                        slots[*slot] = value.scalar.eval(slots, slots, ctx)?;
+                    }
+                    Ok(true)
+                };
+                settled(self.ctx, compute).await
+            }
+            Step::Filter(conditions) => {
+                let test = |ctx: &StatementContext| {
+                    let mut results = conditions
+                        .iter()
+                        .map(|it| it.scalar.holds(slots, slots, ctx));
+                    results
+                        .find(|it| !matches!(it, Ok(true)))
+                        .unwrap_or(Ok(true))
+                };
+                settled(self.ctx, test).await
+            }
+            Step::Unnest {
+                sets: values,
+                keeps_row,
+            } => {
+                let compute = |ctx: &StatementContext| -> Result<Vec<Set>> {
+                    values
+                        .iter()
+                        .map(|(_, it)| Set::of(&it.scalar, slots, ctx))
+                        .collect()
+                };
+                let (mut sets, mut number) = (settled(self.ctx, compute).await?, 0);
+                while self.wants_more(at)
+                    && (next_elements(&mut sets, values, number, &mut self.slots)?
+                        || *keeps_row && number == 0)
+                {
+                    self.pass(at + 1).await?;
+                    number += 1;
+                }
+                Ok(false)
+            }
+            Step::Limit(_) => {
+                let Range { start, end } = self.ranges[at];
+                self.ranges[at] = start.saturating_sub(1)..end - 1;
+                Ok(start == 0)
+            }
+            _ => unreachable!("a stage has only steps that hand on single rows"),
+        }
+    }
+
+    fn keep(&mut self, slots: &[Slot]) -> Result<()> {
+        let row = Row::from_iter(slots.iter().map(|slot| self.slots[*slot].clone()));
+        let bytes: usize = row.iter().map(Datum::memory_size).sum();
+        self.rows.push(row);
+        self.memory.add_bytes(size_of::<Row>() + bytes).map(drop)
+    }
+}
