@@ -376,12 +376,13 @@ impl Mover {
             .await
     }
 
-    /// Hands the lease to the replica on `to`, and waits until it leads.
+    /// Hands the lease to the replica on `to`, and waits until it leads, or the shard is merged into another.
     pub(crate) async fn transfer_lease(&self, shard: ShardId, to: StoreId) -> Result<()> {
         let request = Request::TransferLease { shard, to };
         self.registry.inbox.request(request);
         let mut waited = Duration::ZERO;
-        while self.registry.replicas.get(shard).and_then(|it| it.leader()) != Some(to) {
+        let replicas = &self.registry.replicas;
+        while (replicas.get(shard)).is_some_and(|it| it.leader() != Some(to)) {
             if waited >= LEASE_PATIENCE {
                 return Err(not_now(format!("store {to} does not take the lease")));
             }
