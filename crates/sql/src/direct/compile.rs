@@ -186,7 +186,10 @@ impl<'p> Builder<'p> {
                     return None;
                 }
                 let flat = unnest.list_type_columns.iter().all(|(_, to)| to.depth == 1);
+                // Such a filter keeps the calls of an earlier item of FROM, each of whose rows has sets of its own.
+                let is_lateral = matches!(*unnest.input, LogicalPlan::Filter(_));
                 if !flat
+                    || is_lateral
                     || !unnest.struct_type_columns.is_empty()
                     || unnest.options.preserve_nulls()
                 {

@@ -46,6 +46,8 @@ const USUAL_DETOUR: f64 = 3.0;
 const LEAST_DETOUR: f64 = 100_000.0;
 /// After so many calls that had to be replayed, the stages make the others. The first call at a place is never just tried.
 const REPLAYS_BEFORE_STAGES: usize = 3;
+/// A plan that cannot be given up after its calls is not chosen for more, whatever DataFusion would take.
+const MAX_ACTING_WORK: f64 = 200_000.0;
 /// How often a plan's statistics are looked at.
 const CHECK_MICROS: i64 = 1_000_000;
 /// After two executions in a row that were given up, only one in so many is tried.
@@ -363,6 +365,8 @@ impl RowPlans {
                     let current = virtual_table::current(table, ctx, runtime.columns());
                     catalogs[number] = Box::pin(current).await?;
                 }
+                // The direct executor may have a way.
+                Err(_) if kept.plan.acts => return Ok(Verdict::Refused("effects")),
                 Err(_) => break,
             }
         }
@@ -478,6 +482,8 @@ impl Kept {
     fn rival_work(&self, ctx: &StatementContext) -> f64 {
         if ctx.settings.executor == Executor::Rows {
             f64::INFINITY
+        } else if self.plan.acts {
+            self.plan.batch_work.min(MAX_ACTING_WORK)
         } else {
             self.plan.batch_work
         }
@@ -500,7 +506,7 @@ impl Kept {
         view.shards.catch_up(&spans, view.at, saving)
     }
 
-    /// After a stage has run, it ends only with an answer or with [`Stop::Failed`].
+    /// After a stage has acted, it ends only with an answer or with [`Stop::Failed`].
     async fn run(
         &self,
         given: &Given<'_>,
@@ -513,10 +519,10 @@ impl Kept {
             .stages
             .as_ref()
             .filter(|_| may_stage)
-            .map(Staged::new);
+            .map(|it| Staged::new(it, self.plan.acts));
         let flow = self.make_attempts(given, reads, limit, &mut staged).await;
         flow.map_err(|stop| match stop {
-            _ if !staged.as_ref().is_some_and(Staged::has_begun) => stop,
+            _ if !staged.as_ref().is_some_and(Staged::has_acted) => stop,
             Stop::Failed(_) => stop,
             Stop::TooMuchMemory => Error::new(SqlState::OUT_OF_MEMORY, "out of memory").into(),
             _ => Error::internal("a query was given up after its calls").into(),
@@ -579,7 +585,9 @@ impl Kept {
                     _ => break,
                 },
                 Err(Stop::Gathered(input)) => {
-                    (may_give_up, limit) = (false, f64::INFINITY);
+                    if self.plan.acts {
+                        (may_give_up, limit) = (false, f64::INFINITY);
+                    }
                     let staged = staged.as_mut().expect("the attempt was given them");
                     Box::pin(staged.run(*input, given.ctx)).await?;
                 }

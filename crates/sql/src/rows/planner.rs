@@ -147,7 +147,9 @@ impl Planner<'_> {
         let acts = !sites.is_empty();
         let stages = (acts || self.made.calls_routines)
             .then(|| stages::of(&output.node, sites))
-            .flatten();
+            .flatten()
+            // Without routines DataFusion streams its rows, so there may be any number.
+            .filter(|it| self.made.calls_routines || stages::bound_rows(it, &output.node));
         // A routine may change a setting, which each attempt would read anew.
         if acts && (stages.is_none() || self.made.reads_settings || self.runs_bodies) {
             return Err(super::bind::REPEATED);

@@ -45,6 +45,8 @@ pub struct Stage {
     /// What is kept of each row before the steps, and after them.
     pub taken: Vec<Slot>,
     pub given: Vec<Slot>,
+    /// So many of `given`, the first ones, may differ among the rows that sets make of one row.
+    pub varying: usize,
 }
 
 /// Whether it is a volatile function that only a stage can call.
@@ -82,6 +84,22 @@ pub fn of(root: &Node, written: Sites) -> Option<Stages> {
     };
     search.node(root, true)?;
     search.unplaced.is_empty().then_some(search.stages)
+}
+
+/// Whether no join, union or set adds to the rows that the first stage has gathered.
+pub fn bound_rows<'p>(stages: &'p Stages, mut node: &'p Node) -> bool {
+    let mut left = stages.len();
+    while left > 0 {
+        node = match (stages.get(&node.id), &node.operator) {
+            (Some(stage), _) if !stage.steps.iter().any(makes_rows) => {
+                left -= 1;
+                &stage.input
+            }
+            (None, Operator::Step(step, input)) if !makes_rows(step) => input,
+            _ => return false,
+        };
+    }
+    true
 }
 
 /// When a node and its inputs would make calls, if they handed on single rows.
@@ -234,11 +252,18 @@ impl Stage {
         let mut taken = handed_on(input);
         let subqueries = steps[0].values().into_iter().flat_map(|it| &it.subqueries);
         taken.extend(subqueries.map(|it| it.slot));
+        let mut of_sets = BTreeSet::<Slot>::new();
+        for step in steps.iter().skip_while(|it| !makes_rows(it)) {
+            of_sets.extend(step.results());
+        }
+        let mut given = handed_on(last);
+        given.sort_by_key(|it| !of_sets.contains(it));
         Some(Stage {
             steps,
             input: input.clone(),
             taken,
-            given: handed_on(last),
+            varying: given.partition_point(|it| of_sets.contains(it)),
+            given,
         })
     }
 }
@@ -321,6 +346,10 @@ fn step_calls(step: &Step) -> bool {
         Step::Limit(limit) => limit.skip.iter().chain(&limit.fetch).any(has_call),
         _ => step.values().iter().any(|it| has_call(&it.scalar)),
     }
+}
+
+fn makes_rows(step: &Step) -> bool {
+    matches!(step, Step::Unnest { .. })
 }
 
 fn has_subqueries(step: &Step) -> bool {

@@ -166,7 +166,7 @@ pub fn attempt(
         scans: SmallVec::new(),
         peak_bytes: 0,
         held: Rc::default(),
-        max_bytes: if plan.batch_work.is_finite() && !staged.is_some_and(Staged::has_begun) {
+        max_bytes: if plan.batch_work.is_finite() && !staged.is_some_and(Staged::has_acted) {
             MAX_BYTES
         } else {
             usize::MAX

@@ -1,7 +1,7 @@
 //! Running a [stage](crate::rows::stages): an attempt gathers its input, and its calls are made between two attempts.
 
 use super::sources::{Set, next_elements};
-use super::{Consumer, Execution, Flow, Stop};
+use super::{Consumer, Execution, Flow, MAX_BYTES, Stop};
 use crate::context::StatementContext;
 use crate::direct::scalar::is_large;
 use crate::query::KeptRows;
@@ -16,11 +16,15 @@ use types::{Datum, Result, Row};
 
 /// Rows between two pauses.
 const PAUSE_ROWS: usize = 128;
+/// Of the input of the first calls that act. Nobody knows how large their values will be, and there is no way back after them.
+const MAX_FIRST_ROWS: usize = 4096;
+const MAX_FIRST_BYTES: usize = 4 << 20;
 
 /// The stages of one execution.
 pub struct Staged<'p> {
     pub(super) stages: &'p Stages,
-    /// The rows of those that have run.
+    acts: bool,
+    /// The rows of those that have run. A short row ends as the last whole one does.
     done: BTreeMap<usize, (Vec<Row>, KeptRows)>,
     /// Of gathering their inputs.
     pub(super) work: f64,
@@ -47,24 +51,27 @@ struct Passage<'a> {
     rows: Vec<Row>,
     memory: KeptRows,
     turns: usize,
+    /// How many values are kept of the next row.
+    width: usize,
 }
 
 impl<'p> Staged<'p> {
-    pub fn new(stages: &'p Stages) -> Self {
+    pub fn new(stages: &'p Stages, acts: bool) -> Self {
         Staged {
             stages,
+            acts,
             done: BTreeMap::new(),
             work: 0.0,
         }
     }
 
-    /// Calls have been made. From then on the execution keeps its plan and its executor.
-    pub fn has_begun(&self) -> bool {
-        !self.done.is_empty()
+    /// Calls that act have been made. From then on the execution keeps its plan and its executor.
+    pub fn has_acted(&self) -> bool {
+        self.acts && !self.done.is_empty()
     }
 
     /// Makes the calls of a stage, and keeps its rows.
-    pub async fn run(&mut self, input: Gathered, ctx: &StatementContext) -> Result<()> {
+    pub async fn run(&mut self, input: Gathered, ctx: &StatementContext) -> Flow {
         let (stage, ctx) = (&self.stages[&input.node], &ctx.with_calls());
         let mut passage = Passage {
             stage,
@@ -74,6 +81,7 @@ impl<'p> Staged<'p> {
             rows: Vec::new(),
             memory: ctx.large_values.kept_rows(),
             turns: 0,
+            width: 0,
         };
         let mut rows = input.rows.into_iter();
         while let Some(row) = rows.next().filter(|_| passage.wants_more(0)) {
@@ -84,7 +92,11 @@ impl<'p> Staged<'p> {
             for (slot, value) in stage.taken.iter().zip(row) {
                 passage.slots[*slot] = value;
             }
+            passage.width = stage.given.len();
             passage.pass(0).await?;
+            if !self.acts && passage.memory.bytes() > MAX_BYTES / 2 {
+                return Err(Stop::TooMuchMemory);
+            }
         }
         self.work += input.work;
         self.done.insert(input.node, (passage.rows, passage.memory));
@@ -102,7 +114,13 @@ impl<'e> Execution<'e> {
     ) -> Flow {
         let stage = &staged.stages[&node];
         if let Some((rows, _)) = staged.done.get(&node) {
+            let mut end: &[Datum] = &[];
             return rows.iter().try_for_each(|row| {
+                if row.len() == stage.given.len() {
+                    end = &row[stage.varying..];
+                } else {
+                    self.restore(&stage.given[stage.varying..], end)?;
+                }
                 self.restore(&stage.given, row)?;
                 consumer(self)
             });
@@ -121,12 +139,18 @@ impl<'e> Execution<'e> {
             .position(|it| !matches!(it, Step::Compute(_)));
         let most = choosing.map_or(usize::MAX, |at| ranges[at].end);
         let (mut rows, values, before) = (Vec::new(), stage.steps[0].values(), self.work);
+        let (is_first, mut all_bytes) = (staged.acts && !staged.has_acted(), 0);
         self.run_while(&stage.input, &mut |it| {
             values
                 .iter()
                 .try_for_each(|value| it.run_subqueries(value))?;
             rows.push(it.values(&stage.taken).cloned().collect());
-            it.hold(it.bytes_of(&stage.taken))?;
+            let bytes = it.bytes_of(&stage.taken);
+            it.hold(bytes)?;
+            all_bytes += bytes;
+            if is_first && (rows.len() > MAX_FIRST_ROWS || all_bytes > MAX_FIRST_BYTES) {
+                return Err(Stop::TooMuchMemory);
+            }
             Ok(rows.len() < most)
         })?;
         Err(Stop::Gathered(Box::new(Gathered {
@@ -159,7 +183,8 @@ impl Passage<'_> {
                     return Ok(());
                 }
             }
-            self.keep(&stage.given)
+            let width = std::mem::replace(&mut self.width, stage.varying);
+            self.keep(&stage.given[..width])
         })
     }
 
