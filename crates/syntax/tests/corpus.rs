@@ -157,6 +157,8 @@ const NOT_WRITTEN: &[(&str, &str)] = &[
     ("text_pattern_ops DESC", "is printed in another order"),
     ("EXCLUDE USING", "stands as an index of another dialect"),
     ("EXCLUDE (", "the same"),
+    ("WITHOUT OVERLAPS", "the same"),
+    ("TABLE wrong OF", "the type stands as CLONE"),
     ("TYPE text COLLATE", "the collation stands as USING"),
     ("TYPE varchar(20) COLLATE", "the same"),
     ("TYPE varchar(9) COLLATE", "the same"),
