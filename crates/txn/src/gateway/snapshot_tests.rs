@@ -31,7 +31,7 @@ fn lose_shards(offset_millis: u64) {
     cluster.move_lease(2, None);
     let (began, lead) = (world.now(), offset_millis + PROMISE.as_millis() as u64);
     let latest_commit = clock.now().plus_millis(lead);
-    let at = world.run(gateway.read_timestamp(ReadScope::All));
+    let at = world.run_in_steps(gateway.read_timestamp(ReadScope::All));
     let at = at.expect("a snapshot");
     assert!(at > latest_commit && world.now() < began + Duration::from_millis(lead) + PATIENCE / 2);
     assert_eq!(world.run(gateway.get(b"a", at)), Ok(None));
@@ -40,7 +40,7 @@ fn lose_shards(offset_millis: u64) {
 
     cluster.move_lease(2, Some(2));
     cluster.move_lease(1, None);
-    let refused = world.run(gateway.read_timestamp(ReadScope::All));
+    let refused = world.run_in_steps(gateway.read_timestamp(ReadScope::All));
     assert_eq!(
         refused.map_err(|it| it.state),
         Err(SqlState::CANNOT_CONNECT_NOW)

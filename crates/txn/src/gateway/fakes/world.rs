@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use types::env::{BoxFuture, Clock, Env, Rng, Spawn};
@@ -13,6 +13,8 @@ use types::env::{BoxFuture, Clock, Env, Rng, Spawn};
 #[derive(Default)]
 pub(crate) struct World {
     now_nanos: AtomicU64,
+    /// During [`World::run_in_steps`].
+    is_stepping: AtomicBool,
     dice: AtomicU64,
     tasks: Mutex<Vec<BoxFuture<()>>>,
 }
@@ -42,6 +44,19 @@ impl World {
                 Poll::Pending => future.as_mut().poll(context),
             }
         }))
+    }
+
+    /// The same for a future whose sleeps overlap: they wait, and time passes by the millisecond.
+    pub(crate) fn run_in_steps<T>(&self, future: impl Future<Output = T>) -> T {
+        let mut future = pin!(future);
+        self.is_stepping.store(true, Ordering::Relaxed);
+        let value = self.run(poll_fn(|context| {
+            self.now_nanos.fetch_add(1_000_000, Ordering::Relaxed);
+            context.waker().wake_by_ref();
+            future.as_mut().poll(context)
+        }));
+        self.is_stepping.store(false, Ordering::Relaxed);
+        value
     }
 
     /// Runs the tasks as far as they come.
@@ -78,6 +93,13 @@ impl Clock for Hands {
 
     fn sleep(&self, duration: Duration) -> BoxFuture<()> {
         let world = Arc::clone(&self.0);
+        if world.is_stepping.load(Ordering::Relaxed) {
+            let end = world.now() + duration;
+            return Box::pin(poll_fn(move |_| match world.now() < end {
+                true => Poll::Pending,
+                false => Poll::Ready(()),
+            }));
+        }
         Box::pin(async move {
             let nanos = duration.as_nanos() as u64;
             world.now_nanos.fetch_add(nanos, Ordering::Relaxed);
