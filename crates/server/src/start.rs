@@ -138,7 +138,8 @@ pub fn run(mut config: Config) -> Result<(), StartError> {
         }
     });
     crate::shared_loop::halt_all(LEFTOVERS_TIMEOUT);
-    computing.shutdown_background();
+    // The threads of both are joined, or the process may end by a signal.
+    computing.shutdown_timeout(LEFTOVERS_TIMEOUT);
     runtime.shutdown_timeout(LEFTOVERS_TIMEOUT);
     match result {
         Ok(result) => result,
