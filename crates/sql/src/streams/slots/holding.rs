@@ -180,30 +180,49 @@ impl Slots {
     /// Notes what the client of a slot that the session holds has confirmed; 55006 if it is not the holder any more. `releases`: the
     /// stream has ended.
     pub async fn save(&self, name: &str, confirmed: Timestamp, releases: bool) -> Result<()> {
-        let slot = read(self.instance.coordinator.shards(), name).await?;
-        let slot = slot.filter(|slot| slot.holder == Some(self.session));
-        let slot = slot.ok_or_else(|| taken_over(name))?;
-        let saved = Slot {
-            confirmed: slot.confirmed.max(confirmed.0),
-            holder: slot.holder.filter(|_| !releases || slot.temporary),
-            ..slot.clone()
+        let save = |slot: &Slot| {
+            Some(Slot {
+                confirmed: slot.confirmed.max(confirmed.0),
+                holder: slot.holder.filter(|_| !releases || slot.temporary),
+                ..slot.clone()
+            })
         };
-        match saved == slot || self.replace(name, Some(&slot), Some(&saved)).await? {
+        match self.change_own(name, save).await? {
             true => Ok(()),
             false => Err(taken_over(name)),
         }
     }
 
     async fn release_all(&self) -> Result<()> {
-        let all = all(self.instance.coordinator.shards()).await?;
-        for slot in all.iter().filter(|it| it.holder == Some(self.session)) {
-            let free = (!slot.temporary).then(|| Slot {
+        let free = |slot: &Slot| {
+            (!slot.temporary).then(|| Slot {
                 holder: None,
                 ..slot.clone()
-            });
-            self.replace(&slot.name, Some(slot), free.as_ref()).await?;
+            })
+        };
+        let all = all(self.instance.coordinator.shards()).await?;
+        for slot in all.iter().filter(|it| it.holder == Some(self.session)) {
+            self.change_own(&slot.name, free).await?;
         }
         Ok(())
+    }
+
+    /// Puts what `change` makes in the place of a slot that the session holds. `false`: it does not hold it.
+    ///
+    /// The row can change under its holder: a stream that ends leaves the commit of its last save under way.
+    async fn change_own(&self, name: &str, change: impl Fn(&Slot) -> Option<Slot>) -> Result<bool> {
+        loop {
+            let slot = read(self.instance.coordinator.shards(), name).await?;
+            let Some(slot) = slot.filter(|slot| slot.holder == Some(self.session)) else {
+                return Ok(false);
+            };
+            let changed = change(&slot);
+            if changed.as_ref() == Some(&slot)
+                || self.replace(name, Some(&slot), changed.as_ref()).await?
+            {
+                return Ok(true);
+            }
+        }
     }
 
     /// Removes what is left over; 53400 if there are too many slots even so.
