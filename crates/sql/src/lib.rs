@@ -42,6 +42,7 @@ pub mod routines;
 pub mod rows;
 mod sagas;
 pub mod session;
+mod spool;
 pub mod statistics;
 pub mod streams;
 pub mod subscriptions;

@@ -111,6 +111,20 @@ pub fn bytes_of(values: &[Datum]) -> usize {
     size_of::<Row>() + values.iter().map(Datum::memory_size).sum::<usize>()
 }
 
+impl Item for Row {
+    fn bytes(&self) -> usize {
+        bytes_of(self)
+    }
+
+    fn into_values(self) -> Row {
+        self
+    }
+
+    fn from_values(values: Row) -> Option<Self> {
+        Some(values)
+    }
+}
+
 /// A row of a query, with the key of the table's row that it stands for.
 impl Item for (Option<Key>, Row) {
     fn bytes(&self) -> usize {

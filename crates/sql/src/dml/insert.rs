@@ -21,6 +21,7 @@ use crate::query::Runtime;
 use crate::query::casts::CastUdf;
 use crate::query::planner::AnalyzedQuery;
 use crate::response::{RowChunk, RowSource};
+use crate::spool::Spool;
 use conflict::Conflict;
 use futures::StreamExt;
 use std::sync::Arc;
@@ -379,11 +380,8 @@ impl Rows {
         if loan.is_none() || !query.has_effects {
             return Ok(Rows::new(set.rows, query));
         }
-        let mut memory = runtime.kept_rows();
-        Ok(Rows::new(
-            RowSource::counted(set.collect_in(&mut memory).await?, memory),
-            query,
-        ))
+        let rows = Spool::collect(set, runtime.kept_rows(), ctx).await?;
+        Ok(Rows::new(rows, query))
     }
 
     pub fn new(source: RowSource, query: &AnalyzedQuery) -> Rows {

@@ -5,7 +5,9 @@ use bytes::Bytes;
 use datafusion::arrow::array::{Array, ArrayRef, ListArray, make_array};
 use datafusion::arrow::buffer::Buffer;
 use datafusion::common::Result;
-use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
+use datafusion::execution::memory_pool::{
+    MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation,
+};
 use std::sync::Arc;
 use types::{Datum, Row};
 
@@ -37,6 +39,14 @@ impl KeptRows {
     /// Bytes that were added, in whole steps.
     pub fn bytes(&self) -> usize {
         self.reserved.as_ref().map_or(0, MemoryReservation::size)
+    }
+
+    /// The size of the whole budget; `usize::MAX` if there is none.
+    pub(crate) fn budget_bytes(&self) -> usize {
+        match self.budget.0.as_ref().map(|pool| pool.memory_limit()) {
+            Some(MemoryLimit::Finite(bytes)) => bytes,
+            _ => usize::MAX,
+        }
     }
 
     /// Whether that was the end of a step, and so a good moment to look whether the work is still wanted.

@@ -171,9 +171,10 @@ impl<'a> Request<'a> {
     /// Runs it, if the row executor is the one for it.
     pub async fn run(self) -> Result<Outcome> {
         Ok(match self.query.row_plans.decide(self).await? {
-            Verdict::Ran(_, answer) => {
-                Outcome::Rows(RowSource::counted(answer.rows, answer.memory))
-            }
+            Verdict::Ran(_, answer) => Outcome::Rows(match answer.spool {
+                Some(spool) => spool.into_source(),
+                None => RowSource::counted(answer.rows, answer.memory),
+            }),
             Verdict::Refused(_) => Outcome::Unsupported,
             // The direct executor may have a way.
             Verdict::Costly(kept) if kept.plan.acts => Outcome::Unsupported,

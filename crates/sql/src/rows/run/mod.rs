@@ -28,6 +28,7 @@ use crate::explain::Measured;
 use crate::monitor::Use;
 use crate::query::KeptRows;
 use crate::query::catalog_cache::CatalogSource;
+use crate::spool::Spool;
 pub use draws::Draws;
 pub use kept::{HashIndex, hash_of};
 use kept::{Rows, Table};
@@ -78,6 +79,8 @@ type Consumer<'c, 'e> = &'c mut dyn FnMut(&mut Execution<'e>) -> Flow;
 pub struct Answer {
     pub rows: Vec<Row>,
     pub memory: KeptRows,
+    /// In the place of `rows` after calls that act: a large result cannot be left to DataFusion then.
+    pub spool: Option<Box<Spool>>,
     pub work: f64,
     /// By node, if they were asked for.
     pub measured: Vec<Measured>,
@@ -146,6 +149,7 @@ pub fn attempt(
     max_work: f64,
 ) -> Flow<Answer> {
     draws.rewind();
+    let has_acted = staged.is_some_and(Staged::has_acted);
     let mut slots = Vec::with_capacity(plan.types.len());
     slots.extend_from_slice(&given.params[..plan.parameters]);
     slots.resize_with(plan.types.len(), || Datum::Null);
@@ -166,7 +170,7 @@ pub fn attempt(
         scans: SmallVec::new(),
         peak_bytes: 0,
         held: Rc::default(),
-        max_bytes: if plan.batch_work.is_finite() && !staged.is_some_and(Staged::has_acted) {
+        max_bytes: if plan.batch_work.is_finite() && !has_acted {
             MAX_BYTES
         } else {
             usize::MAX
@@ -176,7 +180,14 @@ pub fn attempt(
         max_work,
     };
     let (mut rows, columns) = (Vec::new(), &plan.output.columns);
+    let mut spool = has_acted.then(|| Box::new(Spool::new(given.ctx)));
     let flow = super::with_stack(|| {
+        if let Some(spool) = &mut spool {
+            return execution.run(&plan.output.node, &mut |it| {
+                spool.push(it.values(columns).cloned().collect(), it.ctx)?;
+                it.spend(cost::KEEP + it.bytes_of(columns) as f64 * cost::BYTE)
+            });
+        }
         execution.run_while(&plan.output.node, &mut |it| {
             rows.push(it.values(columns).cloned().collect());
             it.hold(it.bytes_of(columns))?;
@@ -201,6 +212,7 @@ pub fn attempt(
     Ok(Answer {
         rows,
         memory: execution.memory,
+        spool,
         work: execution.work + staged.map_or(0.0, |it| it.work),
         measured: execution.measured,
         exchanges: execution.reads.exchanges,

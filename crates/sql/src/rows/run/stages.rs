@@ -1,18 +1,19 @@
 //! Running a [stage](crate::rows::stages): an attempt gathers its input, and its calls are made between two attempts.
 
 use super::sources::{Set, next_elements};
-use super::{Consumer, Execution, Flow, MAX_BYTES, Stop};
+use super::{Consumer, Execution, Flow, Stop};
 use crate::context::StatementContext;
 use crate::direct::scalar::is_large;
 use crate::query::KeptRows;
 use crate::rows::plan::Step;
 use crate::rows::stages::{Stage, Stages};
 use crate::rows::value::Slot;
+use crate::spool::Spool;
 use crate::waiting::settled;
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::ops::Range;
-use types::{Datum, Result, Row};
+use types::{Result, Row};
 
 /// Rows between two pauses.
 const PAUSE_ROWS: usize = 128;
@@ -25,7 +26,7 @@ pub struct Staged<'p> {
     pub(super) stages: &'p Stages,
     acts: bool,
     /// The rows of those that have run. A short row ends as the last whole one does.
-    done: BTreeMap<usize, (Vec<Row>, KeptRows)>,
+    done: BTreeMap<usize, Spool>,
     /// Of gathering their inputs.
     pub(super) work: f64,
 }
@@ -48,8 +49,7 @@ struct Passage<'a> {
     slots: Row,
     /// As in [`Gathered`], but counted from the next row.
     ranges: Vec<Range<usize>>,
-    rows: Vec<Row>,
-    memory: KeptRows,
+    rows: Spool,
     turns: usize,
     /// How many values are kept of the next row.
     width: usize,
@@ -78,8 +78,7 @@ impl<'p> Staged<'p> {
             ctx,
             slots: input.slots,
             ranges: input.ranges,
-            rows: Vec::new(),
-            memory: ctx.large_values.kept_rows(),
+            rows: Spool::new(ctx),
             turns: 0,
             width: 0,
         };
@@ -94,12 +93,12 @@ impl<'p> Staged<'p> {
             }
             passage.width = stage.given.len();
             passage.pass(0).await?;
-            if !self.acts && passage.memory.bytes() > MAX_BYTES / 2 {
+            if !self.acts && passage.rows.is_large() {
                 return Err(Stop::TooMuchMemory);
             }
         }
         self.work += input.work;
-        self.done.insert(input.node, (passage.rows, passage.memory));
+        self.done.insert(input.node, passage.rows);
         Ok(())
     }
 }
@@ -113,17 +112,8 @@ impl<'e> Execution<'e> {
         consumer: Consumer<'_, 'e>,
     ) -> Flow {
         let stage = &staged.stages[&node];
-        if let Some((rows, _)) = staged.done.get(&node) {
-            let mut end: &[Datum] = &[];
-            return rows.iter().try_for_each(|row| {
-                if row.len() == stage.given.len() {
-                    end = &row[stage.varying..];
-                } else {
-                    self.restore(&stage.given[stage.varying..], end)?;
-                }
-                self.restore(&stage.given, row)?;
-                consumer(self)
-            });
+        if let Some(rows) = staged.done.get(&node) {
+            return self.give_staged(stage, rows, consumer);
         }
         let range = |step: &Step| match step {
             Step::Limit(limit) => self.range(limit),
@@ -161,6 +151,24 @@ impl<'e> Execution<'e> {
             work: self.work - before,
             _memory: std::mem::take(&mut self.memory),
         })))
+    }
+
+    fn give_staged(&mut self, stage: &Stage, rows: &Spool, consumer: Consumer<'_, 'e>) -> Flow {
+        let mut last_end = Row::new();
+        for page in rows.pages() {
+            let (page, mut end) = (page?, &last_end[..]);
+            for row in &*page {
+                if row.len() == stage.given.len() {
+                    end = &row[stage.varying..];
+                } else {
+                    self.restore(&stage.given[stage.varying..], end)?;
+                }
+                self.restore(&stage.given, row)?;
+                consumer(self)?;
+            }
+            last_end = end.to_vec();
+        }
+        Ok(())
     }
 }
 
@@ -243,8 +251,6 @@ impl Passage<'_> {
 
     fn keep(&mut self, slots: &[Slot]) -> Result<()> {
         let row = Row::from_iter(slots.iter().map(|slot| self.slots[*slot].clone()));
-        let bytes: usize = row.iter().map(Datum::memory_size).sum();
-        self.rows.push(row);
-        self.memory.add_bytes(size_of::<Row>() + bytes).map(drop)
+        self.rows.push(row, self.ctx)
     }
 }

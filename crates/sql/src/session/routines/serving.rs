@@ -7,6 +7,7 @@ use crate::response::{RowSet, RowSource};
 use crate::routines::{CallQueue, Request};
 use crate::session::Session;
 use crate::session::prepared::{Plan, Prepared};
+use crate::spool::Spool;
 use crate::waiting::settled;
 use futures::StreamExt;
 use futures::channel::mpsc;
@@ -97,11 +98,7 @@ impl Session {
             if streams {
                 return Ok(set.rows);
             }
-            let mut memory = instance.runtime.kept_rows();
-            Ok(RowSource::counted(
-                set.collect_in(&mut memory).await?,
-                memory,
-            ))
+            Spool::collect(set, instance.runtime.kept_rows(), &ctx).await
         });
         let rows = rows.await;
         drop(serving);
