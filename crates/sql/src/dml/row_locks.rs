@@ -20,9 +20,9 @@ use super::returning::select;
 use crate::catalog::descriptor::ObjectId;
 use crate::context::StatementContext;
 use crate::direct::{DirectQuery, Input, Scalar, compile_query, limits};
-use crate::query::Runtime;
 use crate::query::coerce::CastContext;
 use crate::query::planner::{AnalyzedQuery, LockStrength, LockWait, Planner};
+use crate::query::{Runtime, in_order};
 use crate::response::{ResultColumn, RowSource};
 use crate::rows::Outcome;
 use crate::streams::taken::Mark;
@@ -68,6 +68,8 @@ pub struct TracedQuery {
     sources: Vec<Source>,
     /// No two of its rows are made of the same rows of the sources.
     is_of_tables: bool,
+    /// It has a LIMIT, and calls volatile routines for a row only when that is asked for.
+    calls_on_demand: bool,
     skip: Option<Count>,
     fetch: Option<Count>,
 }
@@ -188,13 +190,17 @@ impl TracedQuery {
         for source in &mut sources.all {
             first = source.identity.begin_at(first);
         }
+        let calls_on_demand = fetch.is_some()
+            && in_order::has_own_effects(&query.plan)
+            && in_order::can_take_turns(&query.plan);
         query.takes_turns |=
-            fetch.is_some() && crate::query::in_order::has_acting_filter(&query.plan);
+            calls_on_demand || fetch.is_some() && in_order::has_acting_filter(&query.plan);
         let has_sets = query
             .plan
             .exists(|step| Ok(matches!(step, LogicalPlan::Unnest(_))));
         Ok(TracedQuery {
             is_of_tables: sources.is_complete && matches!(has_sets, Ok(false)),
+            calls_on_demand,
             query,
             width: analyzed.columns.len(),
             sources: sources.all,
@@ -223,7 +229,7 @@ impl TracedQuery {
         let skip = Count::scalar(self.skip.as_ref(), params, ctx, runtime).await?;
         let fetch = Count::scalar(self.fetch.as_ref(), params, ctx, runtime).await?;
         let (skip, left) = limits(skip.as_deref(), fetch.as_deref(), params, ctx)?;
-        let wanted = left.filter(|_| self.is_of_tables && !later);
+        let wanted = left.filter(|_| self.is_of_tables && !later && !self.calls_on_demand);
         let mut rows = TracedRows {
             found: Rows::new(RowSource::Ready(Vec::new()), &self.query),
             asked: None,
@@ -241,12 +247,18 @@ impl TracedQuery {
             skip,
             left,
         };
-        if let Some(txn) = txn.filter(|_| self.query.has_effects && ctx.queue.is_some())
-            && (left.is_none() || !crate::query::in_order::has_own_effects(&self.query.plan))
-        {
-            rows.seen = None;
-            rows.found = Box::pin(Rows::of(&self.query, params, ctx, txn, runtime)).await?;
-            return Ok(rows);
+        if let Some(txn) = txn.filter(|_| self.query.has_effects && ctx.queue.is_some()) {
+            if self.calls_on_demand {
+                if left != Some(0) {
+                    let _loan = ctx.lend(txn);
+                    rows.start(runtime, None).await?;
+                }
+                return Ok(rows);
+            } else if left.is_none() || !in_order::has_own_effects(&self.query.plan) {
+                rows.seen = None;
+                rows.found = Box::pin(Rows::of(&self.query, params, ctx, txn, runtime)).await?;
+                return Ok(rows);
+            }
         }
         rows.start(
             runtime,
@@ -300,7 +312,13 @@ impl TracedRows {
                 self.left = self.left.map(|left| left - 1);
                 return Ok(Some(row));
             }
-            let Some(row) = self.unseen(runtime).await? else {
+            let found = if self.run.query.calls_on_demand && !self.run.later {
+                let _loan = self.run.ctx.lend(txn);
+                self.found.next().await?
+            } else {
+                self.unseen(runtime).await?
+            };
+            let Some(row) = found else {
                 break;
             };
             self.run.ctx.pace().await?;
