@@ -2,6 +2,7 @@
 
 mod ahead;
 mod assignments;
+mod parameters;
 mod running;
 
 pub(super) use assignments::{each_assignment, each_value, refuse_update};
@@ -190,6 +191,7 @@ pub(super) fn plan_one(
     };
     let relation = target_factor(planner, &table, statement.name, statement.alias);
     let joined = !statement.from.is_empty();
+    parameters::declare_shared(planner, &statement, &relation, declared);
 
     // First the expressions of the row alone; what is left goes through the query.
     let mut items = Vec::new();

@@ -199,6 +199,23 @@ impl<'p> Binder<'p> {
         self.compare_in(texts, left, operator, right)
     }
 
+    /// A parameter without a type that is compared with a `varchar` is `text`, or an array of that. Under a collation the
+    /// comparison itself is one of `varchar`, for the sake of indexes.
+    pub(super) fn beside_varchar(
+        &mut self,
+        value: Typed,
+        other: &SqlType,
+        text: &SqlType,
+    ) -> Result<Typed> {
+        match self.undeclared(&value).is_some()
+            && other.collation().is_some()
+            && matches!(other.uncollated(), SqlType::Varchar(_))
+        {
+            true => self.coerce(value, text, false),
+            false => Ok(value),
+        }
+    }
+
     fn compare_in(
         &mut self,
         texts: TextOrder,
@@ -212,6 +229,8 @@ impl<'p> Binder<'p> {
         self.refuse_xmin_order(operator, [&left, &right])?;
         left = self.before_comparison(left, &right)?;
         right = self.before_comparison(right, &left)?;
+        left = self.beside_varchar(left, &right.ty, &SqlType::Text)?;
+        right = self.beside_varchar(right, &left.ty, &SqlType::Text)?;
         self.collate_alike([&mut left, &mut right])?;
         // Beside a char(n) a varchar loses its blanks at the end too; a text does not.
         let (left, right) = match (&left.ty, &right.ty) {

@@ -58,6 +58,7 @@ impl Binder<'_> {
                 "subquery has too few columns"
             }));
         };
+        let value = self.beside_varchar(value, &column.ty, &SqlType::Text)?;
         let common = match membership_type(&value.ty, &beside(&value, &column.ty)) {
             Some(common) => common,
             None => {
@@ -315,6 +316,10 @@ impl Binder<'_> {
         let mut value = self.expr(left, site)?;
         let list = self.expr(right, site)?;
         let mut list = self.beside_ctid(&value, list, SqlType::array_of)?;
+        if is_comparison(op).is_some() {
+            list =
+                self.beside_varchar(list, &value.ty, &SqlType::Array(Box::new(SqlType::Text)))?;
+        }
         self.collate_alike([&mut value, &mut list])?;
         let element = match list.ty.element_type() {
             Some(element) => element,
