@@ -15,6 +15,7 @@ use super::drop_column::drop_column;
 use super::names::{ident, no_column, object_name, simple_name};
 use super::rename::{rename_column, rename_view_column};
 use super::retype::{NewType, change_types};
+use super::routine::body_columns::refuse_new_types;
 use super::table_change;
 use super::{index, locality, namespace, online, rewrite, rows, sharding, validation};
 use crate::catalog::Relation;
@@ -84,6 +85,7 @@ pub(super) async fn apply_all(
         true => Vec::new(),
         false => super::partition::lock_tree(d, oid).await?,
     };
+    let mut retyped = Vec::new();
     let mut passes: BTreeMap<Pass, Vec<&TableChange>> = BTreeMap::new();
     for change in changes {
         if let TableChange::Known(AlterTableOperation::AlterColumn {
@@ -91,15 +93,15 @@ pub(super) async fn apply_all(
             op: ast::AlterColumnOperation::SetDataType { .. },
         }) = change
         {
-            super::routine::body_columns::refuse_new_type(
-                d,
-                &current(d, oid)?,
-                &ident(column_name),
-            )?;
+            retyped.push(ident(column_name));
         }
         passes.entry(Pass::of(change)).or_default().push(change);
     }
+    let mut old_catalog = (!retyped.is_empty()).then(|| Arc::clone(d.catalog));
     for (pass, changes) in passes {
+        if let Some(old) = old_catalog.take_if(|_| pass == Pass::Retype) {
+            Box::pin(refuse_new_types(d, &old, &before[0], &retyped)).await?;
+        }
         for change in changes {
             let table = d.lock_for(oid, std::slice::from_ref(change)).await?;
             super::materialized::check_change(&table, change)?;

@@ -29,6 +29,12 @@ use types::{Error, Result, SqlState};
 
 /// To be called after a definition, with the catalog from before it.
 pub(in crate::ddl) async fn follow(d: &mut DdlContext<'_>, before: &Arc<Catalog>) -> Result<()> {
+    let reshaped = follow_columns(d, before).await?;
+    body_aliases::follow(d, before, &reshaped).await
+}
+
+/// Rewrites the users of renamed columns, and drops those of dropped ones. Returns the relations that have got or lost columns.
+async fn follow_columns(d: &mut DdlContext<'_>, before: &Arc<Catalog>) -> Result<Vec<ObjectId>> {
     let now = Arc::clone(d.catalog);
     // By the old name and the new one.
     let mut changed: BTreeMap<_, Vec<ObjectId>> = BTreeMap::new();
@@ -66,12 +72,26 @@ pub(in crate::ddl) async fn follow(d: &mut DdlContext<'_>, before: &Arc<Catalog>
             plan.execute(d, &what, cascade).await?;
         }
     }
-    body_aliases::follow(d, before, &reshaped).await
+    Ok(reshaped)
 }
 
-/// 0A000 if a body uses the column, in this table or in one below it.
-pub(in crate::ddl) fn refuse_new_type(
+/// 0A000 if a body uses one of the columns, in this table or in one below it. Since `before` the statement has only dropped things:
+/// bodies that go with those do not count.
+pub(in crate::ddl) async fn refuse_new_types(
+    d: &mut DdlContext<'_>,
+    before: &Arc<Catalog>,
+    table: &Arc<Table>,
+    names: &[String],
+) -> Result<()> {
+    follow_columns(d, before).await?;
+    names
+        .iter()
+        .try_for_each(|name| refuse_new_type(d, before, table, name))
+}
+
+fn refuse_new_type(
     d: &DdlContext<'_>,
+    catalog: &Arc<Catalog>,
     table: &Arc<Table>,
     name: &str,
 ) -> Result<()> {
@@ -79,14 +99,13 @@ pub(in crate::ddl) fn refuse_new_type(
     if table.partition.is_some() || table.column(name).is_none() {
         return Ok(());
     }
-    let relations = d
-        .catalog
+    let relations = catalog
         .with_descendants(table)
         .iter()
         .map(|it| it.oid)
         .collect();
     let column = Wanted {
-        catalog: d.catalog,
+        catalog,
         relations,
         name,
     };
