@@ -340,7 +340,7 @@ impl SessionContext {
     pub fn spans_of(&self, tables: impl IntoIterator<Item = ObjectId>) -> Box<[Span]> {
         let tables = tables.into_iter().filter_map(|oid| self.catalog.table(oid));
         let all = tables.flat_map(|table| self.catalog.with_descendants(table));
-        crate::table_codec::spans_of_tables(all.map(|table| table.data_id).collect())
+        crate::table_codec::spans_with_successors(all)
     }
 
     /// To be awaited for each row by loops that may be long: fails once the statement is canceled, and lets others go

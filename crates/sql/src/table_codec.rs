@@ -41,7 +41,7 @@ use key_columns::{index_column, stored_column};
 pub use lock_names::{Locked, index_of_key, key_values, lock_name, may_read_keys, row_lock_error};
 pub use regional_locks::{LockOut, writer_lock_key};
 pub use regions::Places;
-pub use scope::{spans_of_table, spans_of_tables};
+pub use scope::{spans_of_tables, spans_with_successors};
 use smallvec::{SmallVec, smallvec};
 use std::ops::Bound;
 use std::sync::Arc;

@@ -17,7 +17,7 @@ use crate::monitor::Use;
 use crate::pg_catalog::relations::schema_name;
 use crate::query::type_names;
 use crate::response::Notice;
-use crate::table_codec::{LockOut, spans_of_table};
+use crate::table_codec::{LockOut, spans_with_successors};
 use sharding::table_rule::rule_key;
 use sqlparser::ast::DataType;
 use std::sync::Arc;
@@ -502,7 +502,7 @@ impl DdlContext<'_> {
 
     /// The same for one table: its writers do not wait for shards of others that are far away or silent.
     pub(super) async fn newest_view_of(&self, table: &Table) -> Result<ReadView> {
-        let spans = spans_of_table(table);
+        let spans = spans_with_successors([table]);
         self.newest_view_in(ReadScope::Spans(&spans)).await
     }
 

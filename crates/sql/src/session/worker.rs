@@ -12,7 +12,7 @@ use crate::instance::Instance;
 use crate::jobs::work::Work;
 use crate::jobs::{self, Job};
 use crate::query::type_names::mentions;
-use crate::table_codec::spans_of_table;
+use crate::table_codec::spans_with_successors;
 use admission::Chore;
 use futures::future::{Either, select};
 use std::pin::pin;
@@ -208,7 +208,7 @@ impl Session {
         // The expressions that a step evaluates are those of the table's owner.
         let owner = (table.as_ref()).map(|it| it.as_ref().map_or(PUBLIC, |table| table.owner));
         let table = table.flatten();
-        let spans = table.as_deref().map(spans_of_table).unwrap_or_default();
+        let spans = spans_with_successors(table.as_deref());
         let scope = match table.is_some_and(|it| self.may_read_others(&it)) {
             true => ReadScope::All,
             false => ReadScope::Spans(&spans),

@@ -2,16 +2,22 @@
 
 use super::prefix_span;
 use crate::catalog::descriptor::Table;
+use std::borrow::Borrow;
 use txn::kv::Span;
 use types::key;
 
 /// Each snapshot looks for the shards of each span.
 const MAX_SPANS: usize = 16;
 
-/// The keys of a table, and of the place that its rows are being moved to.
-pub fn spans_of_table(table: &Table) -> Box<[Span]> {
-    let successor = table.successor.iter().map(|it| it.data_id);
-    spans_of_tables(successor.chain([table.data_id]).collect())
+/// The keys of tables, and of the places that their rows are being moved to.
+pub fn spans_with_successors(tables: impl IntoIterator<Item = impl Borrow<Table>>) -> Box<[Span]> {
+    let mut data_ids = Vec::new();
+    for table in tables {
+        let table: &Table = table.borrow();
+        data_ids.extend(table.successor.iter().map(|it| it.data_id));
+        data_ids.push(table.data_id);
+    }
+    spans_of_tables(data_ids)
 }
 
 /// The keys under these data ids. Of many tables, some spans also have what lies between them.
