@@ -516,6 +516,9 @@ fn has_key(then: &Table, now: &Table, key: &ForeignKey) -> bool {
         columns.is_some_and(|(now, then)| now.name == then.name && now.sql_type == then.sql_type)
     };
     let wanted = &key.referenced_columns;
+    if key.has_period {
+        return wanted.iter().all(is_same) && now.temporal_key(wanted).is_some();
+    }
     let is_key = |columns: &[usize]| {
         columns.len() == wanted.len() && wanted.iter().all(|at| columns.contains(at))
     };

@@ -452,6 +452,9 @@ pub struct ForeignKey {
     pub referenced_table: ObjectId,
     /// Positions in the referenced table.
     pub referenced_columns: Vec<usize>,
+    /// The last column is a PERIOD, which the referenced rows must cover together.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_period: bool,
     pub on_delete: ReferentialAction,
     /// Of ON DELETE SET … with a list: places in `columns`. Empty: all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -1,6 +1,6 @@
 //! What an index has of its EXCLUDE constraint, or of a deferrable key. How the first is kept: [`crate::dml::exclusion`].
 
-use super::descriptor::{Index, IndexColumn, Table};
+use super::descriptor::{Index, IndexColumn, IndexKey, Table};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
@@ -36,6 +36,18 @@ impl Table {
     pub fn searched_key(&self) -> Option<&Index> {
         self.indexes.iter().find(|it| it.tuning.is_primary)
     }
+
+    /// The key WITHOUT OVERLAPS that a foreign key to these columns can rely on. The last one is the period.
+    pub fn temporal_key(&self, columns: &[usize]) -> Option<&Index> {
+        let period = IndexKey::Column(*columns.last()?);
+        self.indexes.iter().find(|it| {
+            it.is_temporal_key()
+                && it.valid
+                && it.deferral().is_none()
+                && it.is_over(columns)
+                && it.columns.last().is_some_and(|last| last.key == period)
+        })
+    }
 }
 
 impl Index {
@@ -51,6 +63,15 @@ impl Index {
     /// It serves a key WITHOUT OVERLAPS.
     pub fn is_temporal_key(&self) -> bool {
         self.exclusion().is_some_and(|it| it.is_key)
+    }
+
+    /// It has all rows, and just these columns in any order.
+    pub fn is_over(&self, columns: &[usize]) -> bool {
+        let is_among =
+            |it: &IndexColumn| matches!(it.key, IndexKey::Column(at) if columns.contains(&at));
+        self.predicate.is_none()
+            && self.columns.len() == columns.len()
+            && self.columns.iter().all(is_among)
     }
 
     /// Catalogs call it unique, however that is kept.

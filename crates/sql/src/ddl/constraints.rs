@@ -1,6 +1,7 @@
 //! Constraints: reading them into a table's descriptor.
 
 mod keys;
+mod periods;
 
 pub(super) use keys::{add_primary_key, name_index, primary_columns};
 
@@ -93,7 +94,7 @@ pub(super) async fn add(
             add_check(d, table, check.name.as_ref(), check, not_valid).await
         }
         TableConstraint::ForeignKey(key) => {
-            let columns: Vec<String> = key.columns.iter().map(ident).collect();
+            let columns = Vec::from_iter(syntax::without_period(&key.columns).0.iter().map(ident));
             add_foreign_key(d, table, key, &columns, not_valid).await
         }
         TableConstraint::PrimaryKeyUsingIndex(_) | TableConstraint::UniqueUsingIndex(_) => {
@@ -326,7 +327,9 @@ async fn add_foreign_key(
     };
     let positions = columns.iter().map(|name| position(name));
     let positions = positions.collect::<Result<Vec<_>>>()?;
-    let (referred, set) = syntax::two_lists(&key.referred_columns);
+    let (_, has_period) = syntax::without_period(&key.columns);
+    let (referred, names_period) = syntax::without_period(&key.referred_columns);
+    let (referred, set) = syntax::two_lists(&referred);
     let mut set_on_delete = Vec::new();
     for name in set.iter().map(ident) {
         let wanted = position(&name)?;
@@ -345,6 +348,8 @@ async fn add_foreign_key(
     let referenced = referenced_table(d, table, &key.foreign_table).await?;
     super::temporary::check_reference(d, table, &referenced)?;
     let referenced_columns = referenced_columns(&referenced, &referred)?;
+    let names_period = (!referred.is_empty()).then_some(names_period);
+    periods::check_sides(&referenced, &referenced_columns, has_period, names_period)?;
     d.rights().require_columns(
         referenced.object(),
         crate::access::Privileges::REFERENCES,
@@ -357,9 +362,14 @@ async fn add_foreign_key(
         ));
     }
     let leaves = d.catalog.leaves(&Arc::new(referenced.clone()));
-    let holds_in =
-        |leaf: &Arc<Table>| is_unique(leaf, &leaf.positions_of(&referenced, &referenced_columns));
-    if !is_unique(&referenced, &referenced_columns) || !leaves.iter().all(holds_in) {
+    let holds_in = |leaf: &Arc<Table>| {
+        is_unique(
+            leaf,
+            &leaf.positions_of(&referenced, &referenced_columns),
+            has_period,
+        )
+    };
+    if !is_unique(&referenced, &referenced_columns, has_period) || !leaves.iter().all(holds_in) {
         return Err(Error::new(
             SqlState::INVALID_FOREIGN_KEY,
             format!(
@@ -380,6 +390,9 @@ async fn add_foreign_key(
         check_key_types(d, &name, &table.columns[*from], &referenced.columns[*to]).await?;
     }
     let (on_delete, on_update) = (action(key.on_delete), action(key.on_update));
+    if has_period {
+        periods::refuse_actions(on_delete, on_update)?;
+    }
     if (positions.iter()).any(|at| table.columns[*at].generated.is_some()) {
         refuse_actions_that_set(on_delete, on_update)?;
     }
@@ -391,6 +404,7 @@ async fn add_foreign_key(
         columns: positions,
         referenced_table: referenced.oid,
         referenced_columns,
+        has_period,
         on_delete,
         set_on_delete,
         on_update,
@@ -436,17 +450,14 @@ async fn referenced_table(
 
 fn referenced_columns(referenced: &Table, named: &[Ident]) -> Result<Vec<usize>> {
     if named.is_empty() {
+        let temporal = referenced
+            .searched_key()
+            .filter(|it| it.deferral().is_none());
+        if let Some(columns) = temporal.and_then(index_positions) {
+            return Ok(columns);
+        }
         return match &referenced.primary_key {
             Some(key) => Ok(key.columns.clone()),
-            None if referenced
-                .searched_key()
-                .is_some_and(Index::is_temporal_key) =>
-            {
-                Err(Error::new(
-                    SqlState::INVALID_FOREIGN_KEY,
-                    "foreign key uses PERIOD on the referenced table but not the referencing table",
-                ))
-            }
             None if referenced.searched_key().is_some() => Err(Error::new(
                 SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
                 format!(
@@ -479,8 +490,11 @@ fn referenced_columns(referenced: &Table, named: &[Ident]) -> Result<Vec<usize>>
         .collect()
 }
 
-/// Whether exactly these columns, in any order, are a primary key or have a full unique index.
-pub(super) fn is_unique(table: &Table, columns: &[usize]) -> bool {
+/// Whether exactly these columns, in any order, are a primary key or have a full unique index. With a period, a key WITHOUT OVERLAPS.
+pub(super) fn is_unique(table: &Table, columns: &[usize], has_period: bool) -> bool {
+    if has_period {
+        return table.temporal_key(columns).is_some();
+    }
     let wanted: BTreeSet<usize> = columns.iter().copied().collect();
     let primary = table
         .primary_key

@@ -142,6 +142,11 @@ pub(crate) fn check(catalog: &Catalog, table: &Table) -> Result<()> {
             "has an exclusion constraint",
             "Clusters could take rows that conflict.",
         )
+    } else if table.foreign_keys.iter().any(|it| it.has_period) {
+        (
+            "has a foreign key with PERIOD",
+            "The table that it refers to cannot be replicated.",
+        )
     } else {
         return Ok(());
     };

@@ -6,6 +6,9 @@ use super::constraints::parse_expression;
 use super::rows::{Rows, text_of};
 use crate::catalog::descriptor::{Check, ForeignKey, ObjectId, Table};
 use crate::context::ReadView;
+use crate::direct::AccessPath;
+use crate::dml::periods::Gaps;
+use crate::dml::prepared::path_to_key;
 use crate::table_codec::{Access, Places, TableCodec};
 use crate::waiting::settled;
 use std::collections::BTreeSet;
@@ -28,6 +31,8 @@ pub(super) struct Reference {
     table: Arc<Table>,
     /// One for each table that holds its rows.
     lookups: Vec<Lookup>,
+    /// In their place if the key has a period.
+    searches: Vec<AccessPath>,
 }
 
 /// See [`lookup`].
@@ -43,6 +48,7 @@ impl Rule {
         let mut data_ids = vec![table.data_id];
         if let Rule::ForeignKey(reference) = self {
             data_ids.extend(reference.lookups.iter().map(|it| it.codec.table().data_id));
+            data_ids.extend(reference.searches.iter().map(|it| it.codec.table().data_id));
         }
         crate::table_codec::spans_of_tables(data_ids)
     }
@@ -72,9 +78,14 @@ impl Rule {
         while let Some(oid) = below.pop() {
             below.extend(d.hold_table(oid).await?.partitions());
         }
-        let mut lookups = Vec::new();
+        let (mut lookups, mut searches) = (Vec::new(), Vec::new());
         for leaf in d.catalog.leaves(&referenced) {
             let referenced_columns = leaf.positions_of(&referenced, &key.referenced_columns);
+            if key.has_period {
+                let planner = d.analyser.planner_for(d.catalog)?;
+                searches.push(path_to_key(&planner, key, &leaf, &referenced_columns)?);
+                continue;
+            }
             let (access, order) = lookup(
                 &leaf,
                 &ForeignKey {
@@ -92,6 +103,7 @@ impl Rule {
             key: key.clone(),
             table: referenced,
             lookups,
+            searches,
         })))
     }
 
@@ -173,6 +185,22 @@ impl Reference {
                     .flatten()
                     .any(|it| taken.contains(it))
             });
+        }
+        for path in &self.searches {
+            let mut asked = Vec::with_capacity(orphans.len());
+            for (_, wanted) in &orphans {
+                let ctx = d.statement;
+                asked.push(async move {
+                    let Some(wanted) = wanted else {
+                        return Ok(false);
+                    };
+                    Gaps::new(key, &self.table, path, wanted)?
+                        .are_filled_in(view, ctx)
+                        .await
+                });
+            }
+            let mut are_covered = futures::future::try_join_all(asked).await?.into_iter();
+            orphans.retain(|_| are_covered.next() == Some(false));
         }
         match orphans.first() {
             Some((row, _)) => Err(missing_reference(table, &self.table, key, row)),

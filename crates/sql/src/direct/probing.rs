@@ -1,6 +1,6 @@
 //! Access paths with a probe: see [`crate::overlap`].
 
-use super::access::{AccessPath, Locator, OrderColumn};
+use super::access::{AccessPath, Locator, OrderColumn, conjuncts};
 use super::choice::{FIRST_EXPRESSION, matching};
 use super::derived::{Derived, operation};
 use super::scalar::Scalar;
@@ -10,6 +10,25 @@ use crate::table_codec::{Access, TableCodec};
 use std::sync::Arc;
 use types::packed::cube::{CUBE, EARTH};
 use types::packed::inet::{CIDR, INET};
+
+impl AccessPath {
+    /// A probe for its condition in an index over just these columns, or else itself. That takes no statistics.
+    pub(crate) fn or_probing(self, columns: &[usize]) -> AccessPath {
+        let terms = self.condition.as_ref().map_or(&[][..], conjuncts);
+        let indexes = self.codec.table().indexes.iter().enumerate();
+        let found = indexes
+            .filter(|(_, it)| it.is_usable() && it.is_over(columns))
+            .find_map(|(index, _)| path(&self.codec, index, terms, &[]));
+        match found {
+            Some(found) => AccessPath {
+                residual: self.condition.clone(),
+                condition: self.condition,
+                ..found.path
+            },
+            None => self,
+        }
+    }
+}
 
 /// The path that probes the first column for which there is a term, behind those that are bounded. Terms are as [`matching`] takes them.
 pub(super) fn path(

@@ -33,6 +33,7 @@ mod locking_views;
 mod merge;
 mod part_rows;
 mod partitions;
+pub(crate) mod periods;
 pub(crate) mod permission;
 pub mod prepared;
 mod prepared_set;

@@ -146,8 +146,8 @@ pub struct Outgoing {
     pub path: AccessPath,
     /// Of a partitioned parent: the way to a leaf, and the path in each.
     pub partitions: Option<(Routing, BTreeMap<ObjectId, AccessPath>)>,
-    /// The path takes other values than the child has: see `Link::in_parent`.
-    pub converts: bool,
+    /// The path takes other values than the child has: see `Link::in_parent`. Or one row does not settle it, as with PERIOD.
+    pub is_indirect: bool,
 }
 
 impl Outgoing {
@@ -155,6 +155,7 @@ impl Outgoing {
     pub fn is_by_primary_key(&self) -> bool {
         let path = &self.path;
         self.partitions.is_none()
+            && !self.key.has_period
             && path.access == Access::Primary
             && path.is_point()
             && !path.codec.is_scattered(path.access)
@@ -421,18 +422,22 @@ impl Prepared {
             if let Some((routing, paths)) = &mut partitions {
                 for leaf in routing.leaves() {
                     let columns = leaf.table.positions_of(&parent, &key.referenced_columns);
-                    paths.insert(leaf.table.oid, path_to_key(&leaf.table, &columns)?);
+                    paths.insert(
+                        leaf.table.oid,
+                        path_to_key(planner, key, &leaf.table, &columns)?,
+                    );
                 }
             }
             outgoing.push(Outgoing {
-                converts: Link {
-                    key,
-                    child: table,
-                    parent: &parent,
-                }
-                .converts(),
+                is_indirect: key.has_period
+                    || Link {
+                        key,
+                        child: table,
+                        parent: &parent,
+                    }
+                    .converts(),
                 partitions,
-                path: path_to_key(&parent, &key.referenced_columns)?,
+                path: path_to_key(planner, key, &parent, &key.referenced_columns)?,
                 parent,
                 key: key.clone(),
             });
@@ -683,7 +688,7 @@ impl Prepared {
         let unique = self.table.indexes.iter().filter(|index| {
             let mut columns = index.columns.iter();
             let plain = columns.all(|column| matches!(column.key, IndexKey::Column(_)));
-            index.unique && index.predicate.is_none() && plain
+            (index.unique || index.is_temporal_key()) && index.predicate.is_none() && plain
         });
         let columns = unique.flat_map(|index| &index.columns);
         let unique = columns.filter_map(|column| match &column.key {
@@ -717,10 +722,10 @@ fn incoming_keys(planner: &Planner<'_>, table: &Arc<Table>) -> Result<Vec<Incomi
                 .iter()
                 .filter(|key| key.referenced_table == referenced.oid && !key.not_enforced)
             {
-                let mut path = path_by_columns(child, &key.columns, |number| {
+                let mut path = path_by_columns(planner, key, child, &key.columns, |number| {
                     &referenced.columns[key.referenced_columns[number]].sql_type
                 })?;
-                if path.residual.is_some() {
+                if path.residual.is_some() && !key.has_period {
                     // The index of a reference that few rows have often leaves out its NULLs.
                     path = path.or_derived(Definitions::of(planner, child), &[]);
                 }
@@ -740,22 +745,30 @@ fn incoming_keys(planner: &Planner<'_>, table: &Arc<Table>) -> Result<Vec<Incomi
     Ok(incoming)
 }
 
-/// [`path_by_columns`] of a key that is referred to.
-fn path_to_key(table: &Arc<Table>, columns: &[usize]) -> Result<AccessPath> {
-    path_by_columns(table, columns, |number| {
+/// The way to the rows that a foreign key refers to, in a table that has its columns at these positions.
+pub(crate) fn path_to_key(
+    planner: &Planner<'_>,
+    key: &ForeignKey,
+    table: &Arc<Table>,
+    columns: &[usize],
+) -> Result<AccessPath> {
+    path_by_columns(planner, key, table, columns, |number| {
         &table.columns[columns[number]].sql_type
     })
 }
 
 /// The way to rows by equality of these columns, whose values are the parameters. `key_type` gives the type of the nth column
-/// that is referred to.
+/// that is referred to. A period only has to overlap.
 fn path_by_columns<'t>(
+    planner: &Planner<'_>,
+    key: &ForeignKey,
     table: &Arc<Table>,
     columns: &[usize],
     key_type: impl Fn(usize) -> &'t SqlType,
 ) -> Result<AccessPath> {
     let codec = Arc::new(TableCodec::new(table.clone())?);
-    let terms: Vec<Scalar> = columns
+    let equal = columns.len() - usize::from(key.has_period);
+    let mut terms: Vec<Scalar> = columns[..equal]
         .iter()
         .enumerate()
         .map(|(number, position)| {
@@ -778,6 +791,10 @@ fn path_by_columns<'t>(
             }
         })
         .collect();
+    if let Some(period) = columns.get(equal) {
+        terms.push(super::periods::overlaps(planner, table, *period, equal)?);
+        return Ok(AccessPath::choose(codec, Some(Scalar::And(terms)), &[]).or_probing(columns));
+    }
     let condition = if terms.len() == 1 {
         terms.into_iter().next()
     } else {

@@ -341,6 +341,7 @@ fn family(on_delete: ReferentialAction, on_update: ReferentialAction, deferred: 
                 columns: vec![1],
                 referenced_table: parent,
                 referenced_columns: vec![0],
+                has_period: false,
                 on_delete,
                 set_on_delete: Vec::new(),
                 on_update,

@@ -22,6 +22,7 @@ mod lookups;
 mod parents;
 mod partitions;
 mod pending;
+mod periods;
 mod regions;
 mod replanning;
 mod replicated;

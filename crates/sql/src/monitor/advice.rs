@@ -262,7 +262,7 @@ async fn products(
 /// That of a foreign key.
 fn condition(child: &Table, parent: &Table) -> Option<String> {
     let mut keys = child.foreign_keys.iter();
-    let key = keys.find(|key| key.referenced_table == parent.oid)?;
+    let key = keys.find(|key| key.referenced_table == parent.oid && !key.has_period)?;
     let column = |table: &Table, at: usize| {
         let (table, column) = (&table.name, &table.columns[at].name);
         format!("{}.{}", quote_ident(table), quote_ident(column))

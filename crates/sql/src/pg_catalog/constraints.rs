@@ -47,6 +47,11 @@ pub fn referenced_index(catalog: &Catalog, key: &ForeignKey) -> ObjectId {
     let Some(table) = catalog.table(key.referenced_table) else {
         return 0;
     };
+    if key.has_period {
+        return table
+            .temporal_key(&key.referenced_columns)
+            .map_or(0, |it| it.oid);
+    }
     let same = |columns: &[usize]| {
         columns.len() == key.referenced_columns.len()
             && columns

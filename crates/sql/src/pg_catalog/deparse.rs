@@ -388,9 +388,17 @@ pub fn constraint_definition(
     }
     let key = table.foreign_keys.iter().find(|key| key.oid == oid)?;
     let referenced = catalog.table(key.referenced_table)?;
+    let side = |table: &Table, columns: &[usize]| match columns {
+        [equal @ .., period] if key.has_period => format!(
+            "{}, PERIOD {}",
+            names(table, equal),
+            names(table, &[*period])
+        ),
+        all => names(table, all),
+    };
     let mut out = format!(
         "FOREIGN KEY ({}) REFERENCES {}({})",
-        names(table, &key.columns),
+        side(table, &key.columns),
         shown_name(
             catalog,
             settings,
@@ -399,7 +407,7 @@ pub fn constraint_definition(
             &referenced.name,
             referenced.oid
         ),
-        names(referenced, &key.referenced_columns)
+        side(referenced, &key.referenced_columns)
     );
     if key.match_full {
         out.push_str(" MATCH FULL");

@@ -154,7 +154,10 @@ impl Parser<'_> {
     ) -> Result<ForeignKeyConstraint> {
         use sqlparser::ast::ConstraintReferenceMatchKind as Match;
         let foreign_table = self.qualified_name()?;
-        let mut referred_columns = self.optional_columns()?;
+        let mut referred_columns = match !columns.is_empty() && self.at(Symbol::LeftParen) {
+            true => self.columns_with_period()?,
+            false => self.optional_columns()?,
+        };
         let mut match_kind = None;
         if self.eat(K::Match) {
             match_kind = Some(match self.eat_any(&[K::Full, K::Partial, K::Simple]) {

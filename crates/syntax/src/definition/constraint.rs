@@ -48,6 +48,16 @@ impl CheckClause<'_> {
     }
 }
 
+/// The mark of PERIOD among columns. No column of a second list has this name.
+const PERIOD: &str = "";
+
+/// The columns of either side of a foreign key, and whether PERIOD stands before the last one.
+pub fn without_period(names: &[Ident]) -> (Vec<Ident>, bool) {
+    let is_mark = |name: &Ident| name.value.strip_prefix(MARK) == Some(PERIOD);
+    let columns = names.iter().filter(|it| !is_mark(it));
+    (columns.cloned().collect(), names.iter().any(is_mark))
+}
+
 /// The columns of a key, and those that the tree has no place for: of UNIQUE its INCLUDE, of REFERENCES those that ON DELETE sets.
 pub fn two_lists(names: &[Ident]) -> (Vec<Ident>, Vec<Ident>) {
     let (mut first, mut second) = (Vec::new(), Vec::new());
@@ -95,6 +105,23 @@ impl Parser<'_> {
         }
     }
 
+    /// The columns of either side of a foreign key, for [`without_period`].
+    pub(super) fn columns_with_period(&mut self) -> Result<Vec<Ident>> {
+        self.expect(Symbol::LeftParen)?;
+        let mut names = vec![self.column_id()?];
+        while self.eat(Symbol::Comma) {
+            let is_period = self.at_word("period") && self.is_name(1, crate::names::COLUMNS);
+            let name = self.column_id()?;
+            if is_period {
+                names.extend([marked(PERIOD), self.column_id()?]);
+                break;
+            }
+            names.push(name);
+        }
+        self.expect(Symbol::RightParen)?;
+        Ok(names)
+    }
+
     /// Columns in parentheses that [`two_lists`] tells from those before them.
     pub(super) fn second_list(&mut self) -> Result<Vec<Ident>> {
         let mark = |name: &Ident| match name.quote_style {
@@ -138,12 +165,7 @@ impl Parser<'_> {
                 enforced: None,
             })
         } else if self.eat_all(&[K::Foreign, K::Key]) {
-            let columns = self.in_parens(|p| {
-                match p.at_word("period") && p.is_name(1, crate::names::COLUMNS) {
-                    true => Err(Error::unsupported("PERIOD in a foreign key")),
-                    false => p.column_id(),
-                }
-            })?;
+            let columns = self.columns_with_period()?;
             self.expect(K::References)?;
             let mut key = self.foreign_key(columns)?;
             key.name = name;

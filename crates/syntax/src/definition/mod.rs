@@ -34,7 +34,7 @@ pub(crate) mod unkept;
 mod user_type;
 mod view;
 
-pub use constraint::{CheckClause, two_lists};
+pub use constraint::{CheckClause, two_lists, without_period};
 pub use drop::drops_concurrently;
 pub use exclusion::ExclusionClause;
 pub use extra::{

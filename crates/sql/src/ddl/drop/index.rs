@@ -85,7 +85,7 @@ pub(in crate::ddl) async fn drop_orphaned_foreign_keys(
     for other in others {
         for key in &other.foreign_keys {
             if key.referenced_table == changed.oid
-                && !ddl::constraints::is_unique(changed, &key.referenced_columns)
+                && !ddl::constraints::is_unique(changed, &key.referenced_columns, key.has_period)
             {
                 orphans.push((other.oid, other.name.clone(), key.name.clone()));
             }

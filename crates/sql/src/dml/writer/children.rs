@@ -44,6 +44,12 @@ impl Writer<'_> {
         if values.iter().any(Datum::is_null) {
             return Ok(());
         }
+        if incoming.key.has_period {
+            return match Box::pin(self.uncovers_child(incoming, &values)).await? {
+                true => Err(self.still_referenced(parent, incoming, &values)),
+                false => Ok(()),
+            };
+        }
         let action = match &new {
             Some(_) => incoming.key.on_update,
             None => incoming.key.on_delete,
@@ -104,7 +110,11 @@ impl Writer<'_> {
     }
 
     /// At READ COMMITTED, waits for transactions that are deleting the rows that refer to these values. Returns whether none is left.
-    async fn lose_children(&mut self, incoming: &Incoming, values: &[Datum]) -> Result<bool> {
+    pub(super) async fn lose_children(
+        &mut self,
+        incoming: &Incoming,
+        values: &[Datum],
+    ) -> Result<bool> {
         let in_child = incoming.link().in_child(values);
         let Some(in_child) = in_child.filter(|_| self.txn.isolation() == Isolation::ReadCommitted)
         else {

@@ -73,7 +73,7 @@ impl Writer<'_> {
         };
         let outgoing = &child.outgoing[*key];
         let values = child.codec.decode_row(&row, &outgoing.key.columns)?;
-        if outgoing.converts || values.iter().any(Datum::is_null) {
+        if outgoing.is_indirect || values.iter().any(Datum::is_null) {
             return Ok(None);
         }
         // What is wrong with a value is said when its turn comes.

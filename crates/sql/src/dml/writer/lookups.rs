@@ -163,7 +163,7 @@ impl<'a> Writer<'a> {
             } => {
                 let incoming = &self.set.get(*table)?.incoming[*key];
                 let values = values_at(old, &incoming.key.referenced_columns);
-                if !asks(&incoming.child, &values) {
+                if incoming.key.has_period || !asks(&incoming.child, &values) {
                     return Ok(None);
                 }
                 let purpose = match new {
@@ -176,7 +176,7 @@ impl<'a> Writer<'a> {
             Pending::Child { table, key, at } => {
                 let child = self.set.get(*table)?;
                 let outgoing = &child.outgoing[*key];
-                let Some(row) = self.txn.written(at)?.filter(|_| !outgoing.converts) else {
+                let Some(row) = self.txn.written(at)?.filter(|_| !outgoing.is_indirect) else {
                     return Ok(None);
                 };
                 let values = child.codec.decode_row(&row, &outgoing.key.columns)?;

@@ -80,6 +80,7 @@ impl Writer<'_> {
         };
         let point = outgoing.primary_point(&wanted, self.ctx);
         let present = match point {
+            _ if key.has_period => Box::pin(self.keep_cover(outgoing, &wanted)).await?,
             Some(point) => match point? {
                 Some(point) => {
                     self.lock_parents_ahead(child, number, &point).await?;

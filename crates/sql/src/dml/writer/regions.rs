@@ -280,7 +280,7 @@ impl Writer<'_> {
         if values.iter().any(Datum::is_null) {
             return Ok(!outgoing.key.match_full);
         }
-        if outgoing.converts {
+        if outgoing.is_indirect {
             return Ok(false);
         }
         let near = outgoing.path.near_place(&values, self.ctx);
