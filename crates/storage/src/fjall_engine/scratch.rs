@@ -17,6 +17,8 @@ use types::env::ScratchFile;
 const UNSYNCED_BYTES: u64 = 32 << 20;
 /// Between two syncs from there on: some ten milliseconds of a disk's time.
 const STEP_BYTES: u64 = 4 << 20;
+/// A file leaves one of so many parts of its size free: one without end fails while the writes of others still have room.
+const SPARE_PARTS: u64 = 4;
 
 pub(super) struct UnnamedFile {
     file: File,
@@ -38,7 +40,8 @@ impl UnnamedFile {
 
 impl ScratchFile for UnnamedFile {
     fn append(&self, bytes: &[u8]) -> types::Result<u64> {
-        self.space.check_room(bytes.len() as u64)?;
+        let spare = self.length.load(Ordering::Relaxed) / SPARE_PARTS;
+        self.space.check_room(bytes.len() as u64 + spare)?;
         let offset = self.length.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         let written = self.file.write_all_at(bytes, offset);
         written.map_err(|error| io(&self.folder, error))?;
@@ -55,5 +58,23 @@ impl ScratchFile for UnnamedFile {
         let read = self.file.read_exact_at(&mut bytes, offset);
         read.map_err(|error| io(&self.folder, error))?;
         Ok(bytes.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_without_end_leaves_room_for_others() {
+        let (folder, free) = (std::env::temp_dir(), Arc::new(AtomicU64::new(1100)));
+        let seen = Arc::clone(&free);
+        let measure = Arc::new(move || seen.load(Ordering::Relaxed));
+        let space = Arc::new(DiskSpace::new(&folder, Some(100), Some(measure)).unwrap());
+        let file = UnnamedFile::create(&folder, Arc::clone(&space)).unwrap();
+        while file.append(&[0; 10]).is_ok() {
+            free.fetch_sub(10, Ordering::Relaxed);
+        }
+        assert!(space.check_room(150).is_ok() && space.check_room(250).is_err());
     }
 }
