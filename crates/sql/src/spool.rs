@@ -10,7 +10,7 @@ use crate::response::{RowChunk, RowSet, RowSource};
 use futures::StreamExt;
 use std::borrow::Cow;
 use txn::Transaction;
-use types::{Result, Row};
+use types::{Error, Result, Row, SqlState};
 
 /// More go to disk, whatever the budget.
 const MAX_MEMORY_BYTES: usize = 16 << 20;
@@ -53,11 +53,11 @@ impl Spool {
         !matches!(self, Spool::Memory(_, memory) if fits(memory))
     }
 
-    /// 53100 if the disk is full.
+    /// 53100 if the disk is full, 53400 if the file outgrows `temp_file_limit`.
     pub fn push(&mut self, row: Row, ctx: &StatementContext) -> Result<()> {
         let (rows, memory) = match self {
             Spool::Memory(rows, memory) => (rows, memory),
-            Spool::Disk(pages, owner) => return pages.push(row, owner),
+            Spool::Disk(pages, owner) => return write(pages, row, owner, ctx),
         };
         let counted = memory.add_bytes(bytes_of(&row));
         rows.push(row);
@@ -70,7 +70,7 @@ impl Spool {
         };
         let mut pages = Backlog::default();
         rows.drain(..)
-            .try_for_each(|it| pages.push(it, &mut owner))?;
+            .try_for_each(|it| write(&mut pages, it, &mut owner, ctx))?;
         *self = Spool::Disk(pages, Box::new(owner));
         Ok(())
     }
@@ -93,6 +93,25 @@ impl Spool {
             }
         }
     }
+}
+
+fn write(
+    pages: &mut Backlog<Row>,
+    row: Row,
+    owner: &mut Transaction,
+    ctx: &StatementContext,
+) -> Result<()> {
+    let before = pages.written_bytes();
+    pages.push(row, owner)?;
+    if pages.written_bytes() > before
+        && let Some(limit) = ctx.effects.setting("temp_file_limit")
+        && let Ok(kilobytes) = limit.parse::<u64>()
+        && pages.written_bytes().div_ceil(1024) > kilobytes
+    {
+        let message = format!("temporary file size exceeds \"temp_file_limit\" ({kilobytes}kB)");
+        return Err(Error::new(SqlState(*b"53400"), message));
+    }
+    Ok(())
 }
 
 fn fits(memory: &KeptRows) -> bool {

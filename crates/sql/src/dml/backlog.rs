@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use txn::kv::Key;
 use txn::{ScratchPage, Transaction};
 use types::codec::{Reader, put_bytes, put_varint};
-use types::{Datum, Error, Result, Row, RowLayout, RowView, SqlType};
+use types::{CompositeType, Datum, Error, Result, Row, RowLayout, RowView, SqlType};
 
 /// What can wait in a [`Backlog`].
 pub trait Item: Clone {
@@ -30,6 +30,7 @@ pub struct Backlog<T> {
     pages: VecDeque<ScratchPage>,
     newest: Vec<T>,
     newest_bytes: usize,
+    written_bytes: u64,
     types: Types,
 }
 
@@ -39,6 +40,7 @@ impl<T> Default for Backlog<T> {
             pages: VecDeque::new(),
             newest: Vec::new(),
             newest_bytes: 0,
+            written_bytes: 0,
             types: Types::default(),
         }
     }
@@ -49,6 +51,11 @@ impl<T: Item> Backlog<T> {
         self.pages.is_empty() && self.newest.is_empty()
     }
 
+    /// Of all pages so far.
+    pub fn written_bytes(&self) -> u64 {
+        self.written_bytes
+    }
+
     /// 53100 if the disk is full.
     pub fn push(&mut self, item: T, txn: &mut Transaction) -> Result<()> {
         if self.newest_bytes > txn.page_bytes() {
@@ -56,6 +63,7 @@ impl<T: Item> Backlog<T> {
             for item in self.newest.drain(..) {
                 self.types.encode(&item.into_values(), &mut page)?;
             }
+            self.written_bytes += page.len() as u64;
             self.pages.push_back(txn.write_page(page)?);
             self.newest_bytes = 0;
         }
@@ -217,9 +225,17 @@ fn type_of(value: &Datum) -> Option<SqlType> {
         Datum::Packed(packed) => packed.kind.sql_type(),
         Datum::Array(array) => SqlType::Array(Box::new(match &array.element_type {
             SqlType::Numeric(_) => SqlType::Numeric(None),
+            // An array of `record` may be named after its first element, though the others have other fields.
+            SqlType::Composite(own) if array.elements.iter().any(|it| differs(it, own)) => {
+                SqlType::Record
+            }
             other => other.clone(),
         })),
     })
+}
+
+fn differs(value: &Datum, row_type: &CompositeType) -> bool {
+    matches!(value, Datum::Record(record) if record.row_type != *row_type)
 }
 
 fn malformed() -> Error {

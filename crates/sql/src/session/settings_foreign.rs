@@ -122,7 +122,6 @@ pub(super) const FOREIGN: &[Definition] = &[
     silent("tcp_keepalives_idle", Kind::Seconds, "0"),
     silent("tcp_keepalives_interval", Kind::Seconds, "0"),
     silent("tcp_user_timeout", Kind::Milliseconds, "0"),
-    silent("temp_file_limit", Kind::SizeLimit, "-1"),
     silent("temp_tablespaces", Kind::Text, ""),
     silent("track_activities", Kind::Bool, "on"),
     silent("track_counts", Kind::Bool, "on"),

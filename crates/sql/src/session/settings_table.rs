@@ -172,6 +172,7 @@ const EFFECTIVE: &[Definition] = &[
     silent("row_security", Kind::Bool, "on"),
     reported("search_path", Kind::Text, "\"$user\", public"),
     silent("statement_timeout", Kind::Milliseconds, "0"),
+    silent("temp_file_limit", Kind::SizeLimit, "-1"),
     reported("timezone", Kind::TimeZone, "Etc/UTC"),
     silent("transaction_isolation", ISOLATION_LEVELS, "read committed"),
     silent("transaction_read_only", Kind::Bool, "off"),
