@@ -185,7 +185,7 @@ impl Insert {
                 for (number, values) in rows.iter().enumerate() {
                     ctx.pace().await?;
                     ctx.expect_rows(rows.len() - number + written.to_come);
-                    let mut row = vec![Datum::Null; plan.target.table.columns.len()];
+                    let mut row = null_row(plan);
                     for (position, value) in self.columns.iter().zip(values) {
                         let _loan = ctx.lend(writer.txn);
                         row[*position] = match value {
@@ -219,7 +219,7 @@ impl Insert {
                     drop(loan);
                     ctx.pace().await?;
                     ctx.expect_rows(1 + rows.ready().len());
-                    let mut row = vec![Datum::Null; plan.target.table.columns.len()];
+                    let mut row = null_row(plan);
                     for ((position, value), cast) in self.columns.iter().zip(values).zip(casts) {
                         row[*position] = match cast {
                             Some(cast) => convert(value, cast, ctx)?,
@@ -329,6 +329,12 @@ impl Insert {
         }
         drawn
     }
+}
+
+/// `vec!` would call `clone` for each column.
+fn null_row(plan: &DmlPlan) -> Row {
+    let columns = plan.target.table.columns.iter();
+    columns.map(|_| Datum::Null).collect()
 }
 
 /// The values of all [`Given::Query`]s in their order: found before the first row is written, so that

@@ -173,11 +173,11 @@ impl Writer<'_> {
         event: Event,
         after: bool,
     ) -> SmallVec<[(usize, &'p PreparedTrigger); 4]> {
-        let numbers = self
-            .begun(prepared.table.oid, event)
-            .filter(|_| prepared.routing.is_none())
-            .into_iter()
-            .flat_map(|it| &it.triggers);
+        let begun = self.begun(prepared.table.oid, event);
+        let Some(begun) = begun.filter(|_| prepared.routing.is_none()) else {
+            return SmallVec::new();
+        };
+        let numbers = begun.triggers.iter();
         let all = numbers.map(|number| (*number, &prepared.triggers[*number]));
         all.filter(|(_, it)| {
             it.trigger.for_each_row && after == (it.trigger.timing == Timing::After)
