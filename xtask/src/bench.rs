@@ -12,6 +12,7 @@ mod commits;
 mod copy_in;
 mod ddl;
 mod growth;
+pub mod hot_functions;
 mod pgbench;
 mod plan;
 mod replication;

@@ -113,6 +113,8 @@ enum Task {
     Bench(bench::Against),
     /// Give damaged bytes to the wire protocol, the SQL entry and the decoders.
     Fuzz(fuzz::Args),
+    /// List the functions that small statements use, which a release build puts side by side.
+    HotFunctions(bench::hot_functions::Args),
     /// Measure CPU and memory of a node that does nothing.
     Idle(idle::Args),
     /// Run the Hermitage anomalies at each isolation level.
@@ -183,6 +185,7 @@ async fn perform(task: Task) -> anyhow::Result<bool> {
         Task::Clients(args) => clients::run(args).await,
         Task::Bench(against) => bench::run(against).await,
         Task::Fuzz(args) => fuzz::run(args),
+        Task::HotFunctions(args) => bench::hot_functions::run(args).await,
         Task::Idle(args) => idle::run(args).await,
         Task::Isolation(args) => isolation::run(args).await,
         Task::Manifests(args) => manifests::run(args),
