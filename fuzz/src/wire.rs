@@ -51,7 +51,6 @@ impl WireTarget {
                 let world = World::new().await.ok()?;
                 let server = Arc::new(WireServer {
                     instance: Arc::clone(&world.instance),
-                    engine: Default::default(),
                     tls: None,
                     insecure: false,
                     loopback_auth: Default::default(),

@@ -35,7 +35,7 @@ use sql::instance::{Doors, Instance, InstanceOptions};
 use std::io::Write;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use storage::{Engine, FjallEngine, FjallOptions, Keyspace};
 use thiserror::Error;
@@ -213,7 +213,7 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
         // While it searches or waits for a quorum there is nothing to lose.
         () = stop.received() => return Ok(()),
     };
-    let (node, instance, engine) = opened?;
+    let (node, instance) = opened?;
     let store = Arc::clone(&node.store);
     if let Err(error) = ensure_logins(&config, &instance).await {
         store.shutdown().await;
@@ -227,7 +227,6 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
     }
     let server = Arc::new(WireServer {
         instance: Arc::clone(&instance),
-        engine,
         tls,
         insecure: config.insecure,
         loopback_auth: config.loopback_auth,
@@ -376,13 +375,14 @@ async fn open(
     compute: &Compute,
     listening: Listening,
     stop: watch::Receiver<bool>,
-) -> Result<(ClusterNode, Arc<Instance>, Weak<FjallEngine>), StartError> {
+) -> Result<(ClusterNode, Arc<Instance>), StartError> {
     let env = crate::env::with_compute(compute.clone());
     let options = FjallOptions {
         cache_bytes: config.cache_bytes,
         row_cache_bytes: config.row_cache_bytes(crate::usage::machine_memory()),
         open_tables: Shares::of_process().tables,
         on_sync_thread: compute::interrupt_others,
+        memtable_permille: config.memtable_permille(),
         may_defer: crate::shared_loop::is_lent,
         ..FjallOptions::default()
     };
@@ -414,10 +414,11 @@ async fn open(
         }
     };
     let engine = Arc::new(engine);
+    engine.finish_writes_in_background()?;
     let weak_engine = Arc::downgrade(&engine);
     tokio::spawn(crate::memory::give_back_when_idle(weak_engine.clone()));
     tokio::spawn(crate::memory::give_back_when_large(
-        weak_engine.clone(),
+        weak_engine,
         config.memory_limit_bytes,
     ));
     let sql_addr = listening.sql;
@@ -462,7 +463,7 @@ async fn open(
                 instance.subscribe_with(Arc::new(crate::publisher_client::PublisherClient(links)));
                 instance.keep_backups_with(Arc::new(crate::backup_locations::ObjectStores));
                 node.attach(&instance);
-                return Ok((node, instance, weak_engine));
+                return Ok((node, instance));
             }
             // Too few nodes are up, or two founded the catalog at once.
             Err(error) if is_temporary(&error) => {

@@ -117,6 +117,11 @@ impl DiskSpace {
             .is_ok_and(|(free, _)| free >= self.reserve_bytes)
     }
 
+    /// Whether the disk is so large that its reserve is not cut.
+    pub fn has_largest_reserve(&self) -> bool {
+        self.reserve_bytes >= RESERVE_MAX_BYTES
+    }
+
     /// Whether space is short, or was since the store was opened: then a failed background write is
     /// put down to that.
     pub fn was_short(&self) -> bool {

@@ -20,7 +20,7 @@
 //! Many sorted rows pass journal and memtables by: they are written once, as tables (`run`). Threads of their own make those beside other
 //! writes: of a large commit (`drafts`), and of a replica's copy (`copied`), which is compacted slowly (`easing`).
 //!
-//! A batch of some dozen writes may be `deferred` until its client has been answered.
+//! A batch that is not large may be `deferred`, so that its client need not wait for it.
 //!
 //! When flushes or compactions lag behind, the writer waits, before fjall would make it wait.
 //!
@@ -149,17 +149,21 @@ impl FjallEngine {
     }
 
     /// Opens the store in `folder`, making both if need be.
-    pub fn open(folder: impl AsRef<Path>, options: FjallOptions) -> Result<Self> {
+    pub fn open(folder: impl AsRef<Path>, mut options: FjallOptions) -> Result<Self> {
         let folder =
             std::path::absolute(folder.as_ref()).map_err(|error| Error::Io(error.to_string()))?;
         std::fs::create_dir_all(&folder).map_err(|error| io(&folder, error))?;
         let lock = FolderLock::acquire(&folder)?;
         let store = folder.join(STORE_FOLDER);
+        let space = DiskSpace::new(&folder, options.reserve_bytes, options.free_bytes.clone())?;
+        if !space.has_largest_reserve() {
+            // Memtables must fit into it.
+            options.memtable_permille = options.memtable_permille.min(1000);
+        }
         let exists = store.try_exists().map_err(|error| io(&store, error))?;
         if !exists {
             create(&folder, &store, &options)?;
         }
-        let space = DiskSpace::new(&folder, options.reserve_bytes, options.free_bytes.clone())?;
         let (opened, mut frontier, batch) = open_store(&store, &options)?;
         // Whatever the journal holds now counts as durable from here on, so make it so.
         frontier.set_journals(None)?;

@@ -190,11 +190,7 @@ impl<'a, S: Transport> Conversation<'a, S> {
         loop {
             let exchange = async {
                 match is_sent {
-                    true => self
-                        .pauses
-                        .fill(self.io, &self.server.engine)
-                        .await
-                        .map(Some),
+                    true => self.pauses.fill(self.io).await.map(Some),
                     false if self.io.output.is_held_back() => Ok(None),
                     false => self.io.flush().await.map(|()| None),
                 }

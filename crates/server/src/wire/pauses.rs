@@ -1,7 +1,7 @@
 //! What the worker of a lone session does between an answer and its client's next message (decision 56).
 //!
-//! First it finishes the write that the engine has deferred. Then, if the client has been quick, it keeps looking at the socket
-//! for a moment and does not sleep. To wake an idle core takes about as long as a short statement does.
+//! If the client has been quick, it keeps looking at the socket for a moment and does not sleep.
+//! To wake an idle core takes about as long as a short statement does.
 //!
 //! **Guarantee:** a pause costs at most [`SHORT_PAUSE`] of a core, and only after several pauses that were shorter.
 
@@ -13,10 +13,8 @@
 use crate::wire::io::{Gone, Io};
 use crate::wire::stream::Transport;
 use std::pin::pin;
-use std::sync::Weak;
 use std::task::Poll;
 use std::time::{Duration, Instant};
-use storage::FjallEngine;
 use tokio::runtime::Handle;
 
 /// A client on the same machine that has its next statement ready takes about half of this.
@@ -32,11 +30,7 @@ pub struct Pauses {
 
 impl Pauses {
     /// As [`Io::fill`], when the client has all of its answer.
-    pub async fn fill<S: Transport>(
-        &mut self,
-        io: &mut Io<S>,
-        engine: &Weak<FjallEngine>,
-    ) -> Result<bool, Gone> {
+    pub async fn fill<S: Transport>(&mut self, io: &mut Io<S>) -> Result<bool, Gone> {
         // With one core the client could not answer meanwhile.
         if !crate::lone_session::is_running() || Handle::current().metrics().num_workers() == 1 {
             return io.fill().await;
@@ -45,10 +39,6 @@ impl Pauses {
             return filled;
         }
         let began = Instant::now();
-        if let Some(engine) = engine.upgrade() {
-            // The next read or write meets an error again.
-            let _ = engine.finish_write();
-        }
         while self.is_worth_looking(began.elapsed()) && io.stream.is_silent() {}
         let filled = io.fill().await;
         self.note(began.elapsed());

@@ -6,15 +6,12 @@ use crate::metrics::WireMetrics;
 use crate::tls::{Renewed, Tls};
 use sql::instance::Instance;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Weak};
-use storage::FjallEngine;
+use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use types::{Error, SqlState};
 
 pub struct WireServer {
     pub instance: Arc<Instance>,
-    /// A lone session finishes its last write while its client takes the answer.
-    pub engine: Weak<FjallEngine>,
     /// Offered to every client, demanded of those on other machines.
     pub tls: Option<Renewed<Tls>>,
     /// Everybody is who they say they are.

@@ -41,10 +41,10 @@ async fn sockets_leave_open_files_for_the_store() {
     assert!(node.get("/health").0.contains("200"));
     // More than a memtable takes.
     run(&client, "CREATE TABLE t (a text)").await;
-    for _ in 0..20 {
+    for _ in 0..40 {
         run(&client, "INSERT INTO t VALUES (repeat('x', 1 << 20))").await;
     }
-    assert_eq!(number(&client, "SELECT count(*) FROM t").await, 20);
+    assert_eq!(number(&client, "SELECT count(*) FROM t").await, 40);
     node.stop();
 }
 

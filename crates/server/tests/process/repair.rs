@@ -23,6 +23,10 @@ fn places(folder: &Path) -> [PathBuf; 3] {
 
 /// Three nodes that have all data, and where the third listens for others.
 async fn three(places: &[PathBuf; 3]) -> ([Node; 3], String) {
+    // With less memory than the default, memtables have their smaller size.
+    let start = |place: &Path, rpc: &str, join: &str| {
+        start_with(place, rpc, join, &["--memory-limit", "2GiB"])
+    };
     let first = start(&places[0], "127.0.0.1:0", "");
     let join = rpc_of(&first);
     let rpc = free_address();

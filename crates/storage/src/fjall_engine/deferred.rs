@@ -1,4 +1,5 @@
-//! A batch that enters journal and memtables after its write has returned, while its client takes the answer (decision 56).
+//! A batch that enters journal and memtables after its write has returned: on another thread, while the disk syncs and the client takes
+//! its answer (decisions 56 and 75).
 //!
 //! **Guarantee:** no call can tell. Each read, write and sync first finishes the batch that is deferred. A crash loses it, as it
 //! may any batch that is not synced.
@@ -8,12 +9,12 @@
 
 use super::FjallEngine;
 use crate::engine::{Result, WriteBatch};
-use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-/// Fewer writes are done before the disk has their log entry. More would hold up the readers that have to wait for them.
-const WRITES: RangeInclusive<usize> = 24..=512;
+/// More would hold up the readers that have to wait for them.
+const MAX_WRITES: usize = 512;
 
 /// See the module. Its lock comes before the writers'.
 #[derive(Default)]
@@ -21,12 +22,32 @@ pub(super) struct Deferred {
     batch: Mutex<Option<WriteBatch>>,
     /// Changes only under the lock, and stays until the batch can be read.
     is_there: AtomicBool,
+    /// Wakes the thread, which ends when this is dropped.
+    wake: OnceLock<SyncSender<()>>,
 }
 
 impl FjallEngine {
+    /// Starts the thread that writes deferred batches. Without it each waits for the next call.
+    ///
+    /// It takes the caller's time slice. With a shorter one it would interrupt the thread that it is to run beside.
+    pub fn finish_writes_in_background(self: &Arc<Self>) -> std::io::Result<()> {
+        let (wake, woken) = sync_channel(1);
+        let engine = Arc::downgrade(self);
+        let finish = move || {
+            for engine in woken.into_iter().map_while(|()| engine.upgrade()) {
+                // The next read or write meets an error again.
+                let _ = engine.finish_write();
+            }
+        };
+        let thread = std::thread::Builder::new().name("deferred".into());
+        thread.spawn(finish)?;
+        self.deferred.wake.get_or_init(|| wake);
+        Ok(())
+    }
+
     /// Writes the batch that is deferred, if there is one.
     #[inline]
-    pub fn finish_write(&self) -> Result<()> {
+    pub(super) fn finish_write(&self) -> Result<()> {
         match self.deferred.is_there.load(Ordering::Acquire) {
             true => self.write_deferred().map(drop),
             false => Ok(()),
@@ -34,7 +55,7 @@ impl FjallEngine {
     }
 
     pub(super) fn may_defer(&self, batch: &WriteBatch) -> bool {
-        batch.keeps_promise && WRITES.contains(&batch.ops.len()) && (self.options.may_defer)()
+        batch.keeps_promise && batch.ops.len() <= MAX_WRITES && (self.options.may_defer)()
     }
 
     /// Without the writers' lock.
@@ -42,6 +63,11 @@ impl FjallEngine {
         let mut place = self.write_deferred()?;
         *place = Some(batch);
         self.deferred.is_there.store(true, Ordering::Release);
+        drop(place);
+        if let Some(wake) = self.deferred.wake.get() {
+            // Unless it is woken already.
+            let _ = wake.try_send(());
+        }
         Ok(())
     }
 
@@ -79,11 +105,15 @@ mod tests {
     }
 
     /// Gives this value to all rows.
-    fn defer(engine: &FjallEngine, value: u8) {
+    fn write(engine: &FjallEngine, value: u8) {
         let mut batch = WriteBatch::default();
         (0..50).for_each(|row| batch.put(Keyspace::Data, key(row), vec![value]));
         batch.keeps_promise = true;
         engine.write(batch).unwrap();
+    }
+
+    fn defer(engine: &FjallEngine, value: u8) {
+        write(engine, value);
         assert!(engine.deferred.is_there.load(Ordering::Acquire));
     }
 
@@ -123,6 +153,22 @@ mod tests {
         drop(engine);
         let engine = FjallEngine::open(folder.path(), options()).unwrap();
         assert_eq!(get(&engine), Ok(12));
+    }
+
+    #[test]
+    fn the_thread_needs_no_call_and_reads_that_race_with_it_see_the_batch() {
+        let folder = tempfile::tempdir().unwrap();
+        let engine = Arc::new(FjallEngine::open(folder.path(), options()).unwrap());
+        engine.finish_writes_in_background().unwrap();
+        for value in 0..200 {
+            write(&engine, value);
+            assert_eq!(get(&engine), Ok(value));
+        }
+        write(&engine, 200);
+        assert!((0..50_000_000).any(|_| {
+            std::thread::yield_now();
+            !engine.deferred.is_there.load(Ordering::Acquire)
+        }));
     }
 
     #[test]

@@ -27,7 +27,7 @@ const OPEN_TABLES_DEFAULT: usize = 128;
 
 /// Memtable sizes, in bytes, entry overhead included. An idle store keeps what is in the active ones.
 /// Up to four full ones may wait for their flush beside each, so the worst case under load is five
-/// times their sum. Measured: twice or four times as much makes loads and updates no faster.
+/// times their sum.
 const DATA_MEMTABLE_BYTES: u64 = 16 * MIB;
 const HISTORY_MEMTABLE_BYTES: u64 = 8 * MIB;
 const INTENTS_MEMTABLE_BYTES: u64 = 4 * MIB;
@@ -71,11 +71,11 @@ pub struct FjallOptions {
     pub open_tables: usize,
     /// Runs on the thread that syncs, when it starts. That thread should get a core as soon as it wakes.
     pub on_sync_thread: fn(),
-    /// Asked by a thread that writes a batch: whether it has a client to answer, and will call [`super::FjallEngine::finish_write`] then.
+    /// Asked by a thread that writes a batch: whether it has a client to answer, and no other client is likely to read meanwhile.
     pub may_defer: fn() -> bool,
     /// Free bytes that writes leave; `None` is a sixteenth of the disk, at most 512 MiB.
     pub reserve_bytes: Option<u64>,
-    /// Full size of the memtables in thousandths: tests that want many small tables lower it.
+    /// Full size of the memtables in thousandths. A store keeps the size that it was made with, and on a small disk that is at most 1,000.
     pub memtable_permille: u64,
     /// Asked for free space instead of the disk, in tests.
     pub free_bytes: Option<FreeBytes>,

@@ -35,7 +35,6 @@ async fn encrypted_node() -> (Node, CertificateDer<'static>) {
     let shared = &node.server;
     node.server = Arc::new(WireServer {
         instance: Arc::clone(&shared.instance),
-        engine: Default::default(),
         tls: Some(Tls::load(&certificate, &key, None).expect("TLS")),
         insecure: false,
         loopback_auth: Default::default(),

@@ -41,7 +41,6 @@ impl Node {
             .expect("an instance");
         let server = WireServer {
             instance,
-            engine: Default::default(),
             tls: None,
             insecure: false,
             loopback_auth: Default::default(),
