@@ -17,8 +17,10 @@
 mod tests;
 
 use crate::engine::{Error, Result};
+use rustix::fs::{SeekFrom, seek};
+use rustix::io::Errno;
 use std::fs::{File, OpenOptions};
-use std::io::{BufReader, ErrorKind, Read};
+use std::io::{BufReader, ErrorKind, Read, Seek};
 use std::path::{Path, PathBuf};
 use xxhash_rust::xxh3::Xxh3;
 
@@ -295,6 +297,9 @@ impl Scan {
     fn zeros(&mut self) -> Result<Option<Batch>, Failure> {
         let (mut piece, zeros) = (vec![0; PIECE_BYTES], vec![0; PIECE_BYTES]);
         loop {
+            if self.reader.buffer().is_empty() && !skip_hole(self.reader.get_ref())? {
+                return Ok(None);
+            }
             let read = self.reader.read(&mut piece)?;
             if read == 0 {
                 return Ok(None);
@@ -318,4 +323,11 @@ impl Scan {
         self.position += N as u64;
         Ok(bytes)
     }
+}
+
+/// Moves on to the next bytes that were ever written; `false` if there are none. Most of a young journal is a hole, and to read that
+/// fills the page cache with zeros. Where the file system cannot tell, the position stays.
+fn skip_hole(mut file: &File) -> std::io::Result<bool> {
+    let position = file.stream_position()?;
+    Ok(seek(file, SeekFrom::Data(position)) != Err(Errno::NXIO))
 }

@@ -1,6 +1,7 @@
 //! Journals made by hand, then damaged.
 
 use super::*;
+use std::os::unix::fs::FileExt;
 use xxhash_rust::xxh3::xxh3_64;
 
 const RAFT: u64 = 4;
@@ -98,6 +99,18 @@ fn damage_at_the_end_is_cut_off_unless_it_was_synced() {
         );
         assert_eq!(check(folder.path(), RAFT, 4, None).unwrap().cut, None);
     }
+}
+
+#[test]
+fn a_hole_is_zeros_and_bytes_behind_it_are_noticed() {
+    let folder = store();
+    let path = folder.path().join("8.jnl");
+    let file = OpenOptions::new().write(true).open(path).unwrap();
+    file.set_len(64 << 20).unwrap();
+    file.write_all_at(&[0], 20 << 20).unwrap();
+    assert_eq!(check(folder.path(), RAFT, 6, None).unwrap().cut, None);
+    file.write_all_at(&[1], 40 << 20).unwrap();
+    corrupt(check(folder.path(), RAFT, 6, None), "8.jnl");
 }
 
 #[test]

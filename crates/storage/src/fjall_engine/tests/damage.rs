@@ -90,7 +90,14 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 fn trim_journals(store: &Path) {
     for (_, path) in journal_check::journals(store).unwrap() {
         let bytes = fs::read(&path).unwrap();
-        let end = bytes
+        // By pages first: 64 MiB byte by byte take seconds.
+        let is_empty = |page: &&[u8]| *page == [0; 4096];
+        let empty: usize = bytes
+            .rchunks(4096)
+            .take_while(is_empty)
+            .map(<[u8]>::len)
+            .sum();
+        let end = bytes[..bytes.len() - empty]
             .iter()
             .rposition(|byte| *byte != 0)
             .map_or(0, |last| last + 1);
