@@ -356,14 +356,6 @@ impl Config {
             .unwrap_or(share.saturating_sub(self.cache_bytes))
     }
 
-    /// Twice the usual size where the memory limit is not below its default: that spares compactions (decision 75).
-    pub fn memtable_permille(&self) -> u64 {
-        match self.memory_limit_bytes >= DEFAULT_MEMORY_LIMIT.0 {
-            true => 2000,
-            false => 1000,
-        }
-    }
-
     /// Of the memory limit, what open transactions may keep of their writes.
     pub fn transaction_memory_bytes(&self) -> usize {
         usize::try_from(self.memory_limit_bytes / 8 * 3).unwrap_or(usize::MAX)

@@ -37,7 +37,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use storage::{Engine, FjallEngine, FjallOptions, Keyspace};
+use storage::{DeferredWriter, Engine, FjallEngine, FjallOptions, Keyspace};
 use thiserror::Error;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
@@ -213,7 +213,7 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
         // While it searches or waits for a quorum there is nothing to lose.
         () = stop.received() => return Ok(()),
     };
-    let (node, instance) = opened?;
+    let (node, instance, _deferred_writer) = opened?;
     let store = Arc::clone(&node.store);
     if let Err(error) = ensure_logins(&config, &instance).await {
         store.shutdown().await;
@@ -375,14 +375,14 @@ async fn open(
     compute: &Compute,
     listening: Listening,
     stop: watch::Receiver<bool>,
-) -> Result<(ClusterNode, Arc<Instance>), StartError> {
+) -> Result<(ClusterNode, Arc<Instance>, DeferredWriter), StartError> {
     let env = crate::env::with_compute(compute.clone());
     let options = FjallOptions {
         cache_bytes: config.cache_bytes,
         row_cache_bytes: config.row_cache_bytes(crate::usage::machine_memory()),
         open_tables: Shares::of_process().tables,
         on_sync_thread: compute::interrupt_others,
-        memtable_permille: config.memtable_permille(),
+        memory_limit_bytes: config.memory_limit_bytes,
         may_defer: crate::shared_loop::is_lent,
         ..FjallOptions::default()
     };
@@ -414,7 +414,7 @@ async fn open(
         }
     };
     let engine = Arc::new(engine);
-    engine.finish_writes_in_background()?;
+    let deferred_writer = engine.finish_writes_in_background()?;
     let weak_engine = Arc::downgrade(&engine);
     tokio::spawn(crate::memory::give_back_when_idle(weak_engine.clone()));
     tokio::spawn(crate::memory::give_back_when_large(
@@ -463,7 +463,7 @@ async fn open(
                 instance.subscribe_with(Arc::new(crate::publisher_client::PublisherClient(links)));
                 instance.keep_backups_with(Arc::new(crate::backup_locations::ObjectStores));
                 node.attach(&instance);
-                return Ok((node, instance));
+                return Ok((node, instance, deferred_writer));
             }
             // Too few nodes are up, or two founded the catalog at once.
             Err(error) if is_temporary(&error) => {

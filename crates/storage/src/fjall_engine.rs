@@ -36,17 +36,13 @@
 //!   all table files and compares the checksum of each as a whole; [`Engine::check_table`] one of them.
 //!   A damaged table is taken out of use by [`Engine::discard`], if somebody has its rows elsewhere.
 //!
-//! # A full disk
-//!
-//! fjall ends ("is poisoned") when one of its writes fails. `disk_space` refuses batches
-//! before that. If a background flush or compaction should hit the limit all the same, reads go on and
-//! writes fail with `DiskFull`; once space is back and no snapshot is open, the next write opens the
-//! store again in place and checks that each acknowledged batch is there.
+//! What follows a failed write, as on a full disk, is in `failures`.
 
 mod copied;
 mod deferred;
 mod drafts;
 mod easing;
+mod failures;
 mod folder;
 mod memtables;
 mod opened;
@@ -65,6 +61,7 @@ mod syncer;
 mod tests;
 mod tombstones;
 
+pub use deferred::DeferredWriter;
 pub use options::{CACHE_DEFAULT_BYTES, FjallOptions};
 
 use crate::disk_space::DiskSpace;
@@ -77,7 +74,7 @@ use crate::journal_check::{self, MARK_KEY};
 use crate::leaf::{Leaf, Place};
 use bytes::Bytes;
 use deferred::Deferred;
-use folder::{create, open_store, wait_until_closed};
+use folder::{create, open_store};
 use memtables::Memtables;
 use opened::Opened;
 use packing::Packer;
@@ -85,7 +82,6 @@ use parking_lot::{Mutex, MutexGuard, RwLock};
 use prefill::Prefill;
 use row_cache::RowCache;
 use snapshot::{FjallSnapshot, NoSnapshot};
-use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -149,17 +145,14 @@ impl FjallEngine {
     }
 
     /// Opens the store in `folder`, making both if need be.
-    pub fn open(folder: impl AsRef<Path>, mut options: FjallOptions) -> Result<Self> {
+    pub fn open(folder: impl AsRef<Path>, options: FjallOptions) -> Result<Self> {
         let folder =
             std::path::absolute(folder.as_ref()).map_err(|error| Error::Io(error.to_string()))?;
         std::fs::create_dir_all(&folder).map_err(|error| io(&folder, error))?;
         let lock = FolderLock::acquire(&folder)?;
         let store = folder.join(STORE_FOLDER);
         let space = DiskSpace::new(&folder, options.reserve_bytes, options.free_bytes.clone())?;
-        if !space.has_largest_reserve() {
-            // Memtables must fit into it.
-            options.memtable_permille = options.memtable_permille.min(1000);
-        }
+        let options = options.with_memtables_for(&space);
         let exists = store.try_exists().map_err(|error| io(&store, error))?;
         if !exists {
             create(&folder, &store, &options)?;
@@ -232,42 +225,11 @@ impl FjallEngine {
         opened.clone().ok_or_else(|| self.failure())
     }
 
-    fn failure(&self) -> Error {
-        let failed = self.failed.lock().clone();
-        failed
-            .unwrap_or_else(|| Error::Io(format!("{}: the store is closed", self.store.display())))
-    }
-
-    /// Notes a failure after which the process must not go on writing.
-    fn fail(&self, error: Error) -> Error {
-        self.failed.lock().get_or_insert(error).clone()
-    }
-
     fn check_usable(&self) -> Result<()> {
         match &*self.failed.lock() {
             Some(error) => Err(error.clone()),
             None => Ok(()),
         }
-    }
-
-    /// fjall takes no more writes. For lack of space that is not the end, for anything else it is.
-    fn poisoned(&self) -> Error {
-        if self.ended.load(Ordering::Relaxed) || self.space.was_short() {
-            self.ended.store(true, Ordering::Relaxed);
-            return Error::DiskFull(format!(
-                "{}: a background write found no space",
-                self.store.display()
-            ));
-        }
-        // A compaction that meets a damaged block ends fjall, too: then say which file it was.
-        let damaged = self.opened().and_then(|opened| opened.verify()).err();
-        self.fail(match damaged {
-            Some(Error::Corrupt(what)) => Error::Corrupt(what),
-            _ => Error::Io(format!(
-                "{}: a background write failed",
-                self.store.display()
-            )),
-        })
     }
 
     /// fjall removes the files of dropped tables when it closes a memtable after a later write.
@@ -280,17 +242,6 @@ impl FjallEngine {
         closed
             .map(drop)
             .map_err(|error| opened.map_error(error, None))
-    }
-
-    /// A table could not be written.
-    fn table_failed(&self, opened: &Opened, error: fjall::Error) -> Error {
-        match error {
-            fjall::Error::Poisoned => self.poisoned(),
-            error => match opened.map_error(error, None) {
-                full @ Error::DiskFull(_) => full,
-                other => self.fail(other),
-            },
-        }
     }
 
     fn commit(&self, writer: &mut Writer, batch: &WriteBatch) -> Result<()> {
@@ -315,24 +266,13 @@ impl FjallEngine {
             }
         }
         target.insert(&opened.raft, MARK_KEY, number.to_be_bytes().as_slice());
-        match target.commit() {
-            Ok(()) => {
-                if let Some(writing) = writing {
-                    writing.finish();
-                }
-                self.committed.store(number, Ordering::Release);
-                Ok(())
-            }
-            Err(fjall::Error::Poisoned) => Err(self.poisoned()),
-            Err(error) => Err(match opened.map_error(error, None) {
-                // The journal itself met the full disk. What it holds is found out on reopening.
-                full @ Error::DiskFull(_) => {
-                    self.ended.store(true, Ordering::Relaxed);
-                    full
-                }
-                other => self.fail(other),
-            }),
+        let committed = target.commit();
+        committed.map_err(|error| self.journal_failed(&opened, error))?;
+        if let Some(writing) = writing {
+            writing.finish();
         }
+        self.committed.store(number, Ordering::Release);
+        Ok(())
     }
 
     /// Under the writers' lock: makes sure that fjall takes writes.
@@ -364,19 +304,9 @@ impl FjallEngine {
     fn empty_buffer(&self) -> Result<SyncPoint> {
         self.check_usable()?;
         let batch = self.committed.load(Ordering::Acquire);
-        match self.opened()?.database.persist(fjall::PersistMode::Buffer) {
-            Ok(()) => {}
-            Err(fjall::Error::Poisoned) => return Err(self.poisoned()),
-            Err(error) => {
-                return Err(match self.opened()?.map_error(error, None) {
-                    full @ Error::DiskFull(_) => {
-                        self.ended.store(true, Ordering::Relaxed);
-                        full
-                    }
-                    other => self.fail(other),
-                });
-            }
-        }
+        let opened = self.opened()?;
+        let emptied = opened.database.persist(fjall::PersistMode::Buffer);
+        emptied.map_err(|error| self.journal_failed(&opened, error))?;
         Ok(SyncPoint(batch))
     }
 
@@ -418,52 +348,6 @@ impl FjallEngine {
                 reason = "a real disk on the log-writer's own thread"
             )]
             std::thread::sleep(BACKLOG_PAUSE);
-        }
-    }
-
-    /// Opens the store again after a lack of space ended it. Returns whether it is usable now.
-    fn reopen(&self) -> Result<bool> {
-        if !self.space.has_reserve() {
-            return Ok(false);
-        }
-        let mut syncer = self.syncer.lock();
-        syncer.check().map_err(|error| self.fail(error))?;
-        let mut slot = self.opened.write();
-        let Some(opened) = slot.take() else {
-            return Err(self.failure());
-        };
-        let opened = match Arc::try_unwrap(opened) {
-            Ok(opened) => opened,
-            Err(shared) => {
-                // A snapshot still reads from the old one.
-                *slot = Some(shared);
-                return Ok(false);
-            }
-        };
-        tracing::warn!(store = %self.store.display(), "space is back: opening the store again");
-        drop(opened);
-        syncer.file = File::open(&self.store).map_err(|error| self.fail(io(&self.store, error)))?;
-        wait_until_closed(&self.store).map_err(|error| self.fail(error))?;
-        let reopened =
-            open_store(&self.store, &self.options).and_then(|(opened, frontier, batch)| {
-                let committed = self.committed.load(Ordering::Acquire);
-                if batch != committed {
-                    return Err(Error::Io(format!(
-                        "{}: {batch} of {committed} batches are left after a lack of space",
-                        self.store.display()
-                    )));
-                }
-                Ok((opened, Syncer::open(&self.store, frontier)?))
-            });
-        match reopened {
-            Ok((opened, new_syncer)) => {
-                *syncer = new_syncer;
-                *slot = Some(Arc::new(opened));
-                self.ended.store(false, Ordering::Relaxed);
-                self.space.forget();
-                Ok(true)
-            }
-            Err(error) => Err(self.fail(error)),
         }
     }
 }

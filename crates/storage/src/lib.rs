@@ -22,7 +22,7 @@ pub use engine::{
     Damage, Draft, Engine, Error, Ingestion, KeyRange, Keyspace, Meanwhile, Pairs, Result,
     Snapshot, SortedBatches, SyncPoint, TableRef, WriteBatch,
 };
-pub use fjall_engine::{CACHE_DEFAULT_BYTES, FjallEngine, FjallOptions};
+pub use fjall_engine::{CACHE_DEFAULT_BYTES, DeferredWriter, FjallEngine, FjallOptions};
 pub use leaf::{Leaf, Place};
 pub use sim_disk::SimDisk;
 pub use sorted_batch::SortedBatch;

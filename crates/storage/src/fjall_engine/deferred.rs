@@ -12,6 +12,7 @@ use crate::engine::{Result, WriteBatch};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::thread::JoinHandle;
 
 /// More would hold up the readers that have to wait for them.
 const MAX_WRITES: usize = 512;
@@ -22,27 +23,50 @@ pub(super) struct Deferred {
     batch: Mutex<Option<WriteBatch>>,
     /// Changes only under the lock, and stays until the batch can be read.
     is_there: AtomicBool,
-    /// Wakes the thread, which ends when this is dropped.
-    wake: OnceLock<SyncSender<()>>,
+    wake: OnceLock<Wake>,
+}
+
+/// Wakes the thread. `false` ends it.
+type Wake = SyncSender<bool>;
+
+/// Ends the thread when it is dropped, and waits for it. While the thread writes it may become the engine's last owner, and the process
+/// must not end while it closes the store.
+#[must_use]
+pub struct DeferredWriter(Wake, Option<JoinHandle<()>>);
+
+impl Drop for DeferredWriter {
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the node stops, and the thread needs nothing but the disk"
+    )]
+    fn drop(&mut self) {
+        if let Some(thread) = self.1.take().filter(|_| self.0.send(false).is_ok()) {
+            // A panic there has been reported.
+            let _ = thread.join();
+        }
+    }
 }
 
 impl FjallEngine {
     /// Starts the thread that writes deferred batches. Without it each waits for the next call.
     ///
     /// It takes the caller's time slice. With a shorter one it would interrupt the thread that it is to run beside.
-    pub fn finish_writes_in_background(self: &Arc<Self>) -> std::io::Result<()> {
+    pub fn finish_writes_in_background(self: &Arc<Self>) -> std::io::Result<DeferredWriter> {
         let (wake, woken) = sync_channel(1);
         let engine = Arc::downgrade(self);
         let finish = move || {
-            for engine in woken.into_iter().map_while(|()| engine.upgrade()) {
+            for engine in woken
+                .iter()
+                .map_while(|goes_on: bool| goes_on.then(|| engine.upgrade())?)
+            {
                 // The next read or write meets an error again.
                 let _ = engine.finish_write();
             }
         };
         let thread = std::thread::Builder::new().name("deferred".into());
-        thread.spawn(finish)?;
-        self.deferred.wake.get_or_init(|| wake);
-        Ok(())
+        let thread = thread.spawn(finish)?;
+        self.deferred.wake.get_or_init(|| wake.clone());
+        Ok(DeferredWriter(wake, Some(thread)))
     }
 
     /// Writes the batch that is deferred, if there is one.
@@ -66,7 +90,7 @@ impl FjallEngine {
         drop(place);
         if let Some(wake) = self.deferred.wake.get() {
             // Unless it is woken already.
-            let _ = wake.try_send(());
+            let _ = wake.try_send(true);
         }
         Ok(())
     }
@@ -159,7 +183,7 @@ mod tests {
     fn the_thread_needs_no_call_and_reads_that_race_with_it_see_the_batch() {
         let folder = tempfile::tempdir().unwrap();
         let engine = Arc::new(FjallEngine::open(folder.path(), options()).unwrap());
-        engine.finish_writes_in_background().unwrap();
+        let _thread = engine.finish_writes_in_background().unwrap();
         for value in 0..200 {
             write(&engine, value);
             assert_eq!(get(&engine), Ok(value));
@@ -169,6 +193,25 @@ mod tests {
             std::thread::yield_now();
             !engine.deferred.is_there.load(Ordering::Acquire)
         }));
+    }
+
+    #[test]
+    fn a_store_that_is_left_to_the_thread_is_closed_when_that_has_ended() {
+        let folder = tempfile::tempdir().unwrap();
+        let engine = Arc::new(FjallEngine::open(folder.path(), options()).unwrap());
+        defer(&engine, 1);
+        let thread = engine.finish_writes_in_background().unwrap();
+        let writer = engine.writer.lock();
+        thread.0.try_send(true).unwrap();
+        assert!((0..50_000_000).any(|_| {
+            std::thread::yield_now();
+            Arc::strong_count(&engine) == 2
+        }));
+        drop(writer);
+        drop(engine);
+        drop(thread);
+        let engine = FjallEngine::open(folder.path(), options()).unwrap();
+        assert_eq!(get(&engine), Ok(1));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! What can be chosen about the real disk, and how each keyspace is laid out.
 
-use crate::disk_space::FreeBytes;
+use crate::disk_space::{DiskSpace, FreeBytes};
 use fjall::CompressionType;
 use fjall::KeyspaceCreateOptions;
 use fjall::compaction::Leveled;
@@ -32,6 +32,8 @@ const DATA_MEMTABLE_BYTES: u64 = 16 * MIB;
 const HISTORY_MEMTABLE_BYTES: u64 = 8 * MIB;
 const INTENTS_MEMTABLE_BYTES: u64 = 4 * MIB;
 const RAFT_MEMTABLE_BYTES: u64 = 8 * MIB;
+/// From here on, the worst case of memtables of twice these sizes is less than a tenth of the memory.
+const AMPLE_MEMORY_BYTES: u64 = 4096 * MIB;
 
 /// Of the tables that compactions write, compressed. An eighth of fjall's: compactions are shorter, and the filter of one that
 /// is being written takes eight bytes a row. Memtables span all tables that are written, so each compaction of the first level
@@ -75,7 +77,9 @@ pub struct FjallOptions {
     pub may_defer: fn() -> bool,
     /// Free bytes that writes leave; `None` is a sixteenth of the disk, at most 512 MiB.
     pub reserve_bytes: Option<u64>,
-    /// Full size of the memtables in thousandths. A store keeps the size that it was made with, and on a small disk that is at most 1,000.
+    /// What the whole node may take of memory, in bytes; 0: not known.
+    pub memory_limit_bytes: u64,
+    /// Full size of the memtables in thousandths: tests that want many small tables lower it.
     pub memtable_permille: u64,
     /// Asked for free space instead of the disk, in tests.
     pub free_bytes: Option<FreeBytes>,
@@ -92,6 +96,7 @@ impl Default for FjallOptions {
             on_sync_thread: || {},
             may_defer: || false,
             reserve_bytes: None,
+            memory_limit_bytes: 0,
             memtable_permille: 1000,
             free_bytes: None,
         }
@@ -99,6 +104,15 @@ impl Default for FjallOptions {
 }
 
 impl FjallOptions {
+    /// Memtables of twice the size spare compactions (decision 75). They must fit into the memory and into the disk's reserve.
+    /// A store keeps the size that it was made with.
+    pub(super) fn with_memtables_for(mut self, space: &DiskSpace) -> Self {
+        if self.memory_limit_bytes >= AMPLE_MEMORY_BYTES && space.has_largest_reserve() {
+            self.memtable_permille *= 2;
+        }
+        self
+    }
+
     /// Bytes of batches between two looks at the backlog: a fraction of the smallest memtable, so that
     /// at most one memtable fills up in between.
     pub(super) fn backlog_check_bytes(&self) -> u64 {

@@ -186,7 +186,7 @@ fn a_store_without_work_gets_the_zeros_ahead_before_a_write_would() {
     let folder = tempfile::tempdir().unwrap();
     let engine = FjallEngine::open(folder.path(), FjallOptions::default()).unwrap();
     let journal = format!("{}.jnl", engine.syncer.lock().journal);
-    let journal = File::open(engine.store.join(journal)).unwrap();
+    let journal = std::fs::File::open(engine.store.join(journal)).unwrap();
     let filled_bytes = || rustix::fs::seek(&journal, rustix::fs::SeekFrom::Hole(0)).unwrap();
     let mut written = 0;
     while !engine.has_work_ahead() {
