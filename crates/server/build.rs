@@ -15,10 +15,7 @@ fn main() -> io::Result<()> {
     }
     println!("cargo::rerun-if-changed={LIST}");
     let list = fs::read_to_string(LIST)?;
-    let names = list
-        .lines()
-        .filter(|it| !it.is_empty() && !it.starts_with('#'));
-    let sections = String::from_iter(names.map(|name| format!("*(.text.{name}*)\n")));
+    let sections = String::from_iter(list.split("\n\n").filter_map(rule));
     let script = Path::new(&variable("OUT_DIR")).join("hot_functions.ld");
     fs::write(
         &script,
@@ -26,6 +23,15 @@ fn main() -> io::Result<()> {
     )?;
     println!("cargo::rustc-link-arg-bins=-T{}", script.display());
     Ok(())
+}
+
+/// One rule for all names of a load, which are a paragraph of the list: the linker goes through all sections for each rule.
+fn rule(paragraph: &str) -> Option<String> {
+    let names = paragraph
+        .lines()
+        .filter(|it| !it.is_empty() && !it.starts_with('#'));
+    let patterns = String::from_iter(names.map(|name| format!(".text.{name}*\n")));
+    (!patterns.is_empty()).then(|| format!("*(\n{patterns})\n"))
 }
 
 /// On this target Rust brings its own linker; another one may not read the script. A build by a profile has an order of its own.
