@@ -15,6 +15,7 @@ mod growth;
 pub mod hot_functions;
 mod pgbench;
 mod plan;
+mod profiled;
 mod replication;
 mod result;
 mod routines;

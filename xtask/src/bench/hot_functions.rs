@@ -11,13 +11,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::cluster::{many_hosts, tpcc};
-use super::pgbench::{self, At, Mode, Run, Script};
+use super::pgbench::{self, At, Mode, Script};
+use super::profiled::{self, CLIENTS};
 use super::shop;
-use crate::cluster::{Cluster, Ground, Options, Scratch};
-use crate::peer::{
-    Peer, Server, phantom_program, postgres_program, tied_to_this_task, workspace_folder,
-};
+use crate::cluster::{Cluster, Scratch};
+use crate::peer::{Server, phantom_program, postgres_program, tied_to_this_task, workspace_folder};
 
 const LIST: &str = "crates/server/hot_functions.txt";
 const HEADER: &str = "# Made by `cargo xtask hot-functions`, for build.rs.\n";
@@ -29,8 +27,7 @@ const MOST_BYTES_OF_OTHERS: u64 = 2 << 10;
 /// Of each run of pgbench, but for the shop's many queries.
 const SECONDS: u32 = 3;
 const TPCC_TIME: Duration = Duration::from_secs(15);
-const WAREHOUSES: i32 = 2;
-const CLIENTS: u32 = 8;
+const MODES: [(Mode, u32); 2] = [(Mode::Prepared, 1), (Mode::Simple, CLIENTS)];
 
 #[derive(clap::Args)]
 #[command(
@@ -70,32 +67,13 @@ pub async fn run(args: Args) -> Result<bool> {
     list.add("queries", &single, load).await?;
     server.stop()?;
 
-    let options = Options {
-        nodes: 3,
-        network: Ground::Loopback,
-        binary: Some(program.path().to_owned()),
-        peer: Peer::Phantom,
-        no_proxy: true,
-        keep: false,
-    };
-    let cluster = Cluster::start(&options, &scratch).await?;
-    let dsns = cluster.node_dsns();
-    let all = At {
-        dsn: many_hosts(&dsns),
-        pids: Vec::from_iter(cluster.numbers().filter_map(|it| cluster.node(it).pid())),
-    };
+    let cluster = Cluster::start(&profiled::three_nodes(program.path()), &scratch).await?;
+    let all = profiled::at_all_nodes(&cluster);
     pgbench::prepare(tools, &all.dsn)?;
     let load = play(tools, &all, [Script::SelectOnly, Script::TpcB], SECONDS);
     list.add("three nodes", &all, load).await?;
-    tpcc::prepare(&dsns[0], WAREHOUSES, drop).await?;
-    tpcc::split(&dsns[0], WAREHOUSES).await?;
-    let load = tpcc::run(
-        &dsns,
-        WAREHOUSES,
-        (CLIENTS, tpcc::Seating::InTurn),
-        TPCC_TIME,
-        &all,
-    );
+    profiled::prepare_tpcc(&cluster).await?;
+    let load = profiled::run_tpcc(&cluster, TPCC_TIME);
     list.add("several shards", &all, load).await?;
 
     std::fs::write(workspace_folder().join(LIST), list.text)?;
@@ -103,27 +81,14 @@ pub async fn run(args: Args) -> Result<bool> {
     Ok(true)
 }
 
+/// A future, so that it begins only under `perf`.
 async fn play(
     tools: &Path,
     at: &At,
     scripts: impl IntoIterator<Item = Script>,
     seconds: u32,
 ) -> Result<()> {
-    for script in scripts {
-        for (mode, clients) in [(Mode::Prepared, 1), (Mode::Simple, CLIENTS)] {
-            pgbench::run(
-                tools,
-                at,
-                Run {
-                    script,
-                    mode,
-                    clients,
-                },
-                seconds,
-            )?;
-        }
-    }
-    Ok(())
+    profiled::play(tools, at, scripts, MODES, seconds)
 }
 
 struct List {

@@ -7,18 +7,18 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 
-use super::cluster::{many_hosts, tpcc};
-use super::pgbench::{self, At, Mode, Run, Script};
+use super::cluster::tpcc;
+use super::pgbench::{self, At, Mode, Script};
+use super::profiled::{self, CLIENTS};
 use super::result::Side;
 use super::{copy_in, ddl, routines, shop, tpch};
-use crate::cluster::{Cluster, Ground, Options, Scratch};
-use crate::peer::{Peer, Place, Server, connect, describe, phantom_program, postgres_program};
+use crate::cluster::{Cluster, Scratch};
+use crate::peer::{Place, Server, connect, describe, phantom_program, postgres_program};
 
 /// Of each run of pgbench's own scripts, and of TPC-C.
 const SECONDS: u32 = 4;
 const TPCC_TIME: Duration = Duration::from_secs(30);
-const WAREHOUSES: i32 = 2;
-const CLIENTS: u32 = 8;
+const MODES: [(Mode, u32); 2] = [(Mode::Prepared, CLIENTS), (Mode::Simple, 1)];
 
 /// Runs a program that has counters. Each of its processes leaves them in the folder `counts` when it ends.
 pub async fn run(binary: &Path, counts: &Path) -> Result<()> {
@@ -34,21 +34,13 @@ pub async fn run(binary: &Path, counts: &Path) -> Result<()> {
     on_one_node(tools.path(), &server, scratch.path()).await?;
     server.stop()?;
 
-    let options = Options {
-        nodes: 3,
-        network: Ground::Loopback,
-        binary: Some(binary.to_owned()),
-        peer: Peer::Phantom,
-        no_proxy: true,
-        keep: false,
-    };
-    let mut cluster = Cluster::prepare(&options, &scratch)?;
+    let mut cluster = Cluster::prepare(&profiled::three_nodes(binary), &scratch)?;
     for number in cluster.numbers() {
         let environment = &mut cluster.node_mut(number).place.environment;
         environment.push(variable.clone());
     }
     cluster.start_all().await?;
-    on_three_nodes(tools.path(), &cluster.node_dsns()).await?;
+    on_three_nodes(tools.path(), &cluster).await?;
     cluster
         .numbers()
         .try_for_each(|it| cluster.node_mut(it).stop())
@@ -73,9 +65,8 @@ async fn on_one_node(tools: &Path, server: &Server, folder: &Path) -> Result<()>
 
     eprintln!("training: the shop");
     shop::fill(&at.dsn, shop::SIZES[0].0).await?;
-    for query in shop::queries(shop::SIZES[0]) {
-        in_both_modes(tools, &at, Script::Shop(query), 1)?;
-    }
+    let queries = shop::queries(shop::SIZES[0]).map(Script::Shop);
+    profiled::play(tools, &at, queries, MODES, 1)?;
     eprintln!("training: COPY, TPC-H");
     copy_in::prepare()?;
     copy_in::measure(tools, server).await?;
@@ -86,45 +77,17 @@ async fn on_one_node(tools: &Path, server: &Server, folder: &Path) -> Result<()>
     by_key(tools, &at)
 }
 
-async fn on_three_nodes(tools: &Path, dsns: &[String]) -> Result<()> {
-    let at = At {
-        dsn: many_hosts(dsns),
-        pids: Vec::new(),
-    };
-    by_key(tools, &at)?;
+async fn on_three_nodes(tools: &Path, cluster: &Cluster) -> Result<()> {
+    by_key(tools, &profiled::at_all_nodes(cluster))?;
     eprintln!("training: TPC-C");
-    tpcc::prepare(&dsns[0], WAREHOUSES, drop).await?;
-    tpcc::split(&dsns[0], WAREHOUSES).await?;
-    tpcc::run(
-        dsns,
-        WAREHOUSES,
-        (CLIENTS, tpcc::Seating::InTurn),
-        TPCC_TIME,
-        &at,
-    )
-    .await?;
-    tpcc::check(&dsns[0]).await.map(drop)
+    profiled::prepare_tpcc(cluster).await?;
+    profiled::run_tpcc(cluster, TPCC_TIME).await?;
+    tpcc::check(&cluster.node_dsns()[0]).await.map(drop)
 }
 
 fn by_key(tools: &Path, at: &At) -> Result<()> {
     eprintln!("training: pgbench");
     pgbench::prepare(tools, &at.dsn)?;
-    in_both_modes(tools, at, Script::SelectOnly, SECONDS)?;
-    in_both_modes(tools, at, Script::TpcB, SECONDS)
-}
-
-fn in_both_modes(tools: &Path, at: &At, script: Script, seconds: u32) -> Result<()> {
-    for (mode, clients) in [(Mode::Prepared, CLIENTS), (Mode::Simple, 1)] {
-        pgbench::run(
-            tools,
-            at,
-            Run {
-                script,
-                mode,
-                clients,
-            },
-            seconds,
-        )?;
-    }
-    Ok(())
+    let scripts = [Script::SelectOnly, Script::TpcB];
+    profiled::play(tools, at, scripts, MODES, SECONDS)
 }
