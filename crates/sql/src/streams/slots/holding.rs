@@ -24,6 +24,8 @@ const HOLDER_PATIENCE: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(100);
 /// Tries of a change that fails because a lease has moved.
 const TRIES: u32 = 5;
+/// Reads of a slot whose row changes under its holder. One save at most is under way, so the second should do.
+const OWN_READS: u32 = 8;
 
 /// The slots as one session may use them.
 #[derive(Clone)]
@@ -211,7 +213,7 @@ impl Slots {
     ///
     /// The row can change under its holder: a stream that ends leaves the commit of its last save under way.
     async fn change_own(&self, name: &str, change: impl Fn(&Slot) -> Option<Slot>) -> Result<bool> {
-        loop {
+        for _ in 0..OWN_READS {
             let slot = read(self.instance.coordinator.shards(), name).await?;
             let Some(slot) = slot.filter(|slot| slot.holder == Some(self.session)) else {
                 return Ok(false);
@@ -223,6 +225,10 @@ impl Slots {
                 return Ok(true);
             }
         }
+        Err(Error::new(
+            SqlState::OBJECT_IN_USE,
+            format!("replication slot \"{name}\" is being changed concurrently"),
+        ))
     }
 
     /// Removes what is left over; 53400 if there are too many slots even so.
