@@ -119,6 +119,10 @@ impl Compiler<'_> {
             Expr::Cast(cast) => {
                 let from = self.sql_type(&cast.expr)?;
                 let to = arrow_bridge::sql_type_of(&cast.field);
+                // As for the unsigned numbers of DataFusion's window functions.
+                if from == to && to.is_integer() {
+                    return self.boxed(&cast.expr, depth).map(|it| *it);
+                }
                 Scalar::Cast {
                     operand: self.boxed(&cast.expr, depth)?,
                     cast: Arc::new(CastUdf::new(from, to, true)),

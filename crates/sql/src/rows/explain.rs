@@ -139,9 +139,10 @@ impl Tree<'_> {
     fn node(&mut self, node: &Node) -> PlanNode {
         self.shown.push(node.id);
         let inputs: Vec<&Node> = match &node.operator {
-            Operator::Step(step @ (Step::Compute(_) | Step::Bound { .. }), input)
-                if step.values().iter().all(|it| it.queries().next().is_none()) =>
-            {
+            Operator::Step(
+                step @ (Step::Compute(_) | Step::While(_) | Step::Bound { .. }),
+                input,
+            ) if step.values().iter().all(|it| it.queries().next().is_none()) => {
                 let mut shown = self.node(input);
                 self.describe(node, &mut shown);
                 return shown;
@@ -213,7 +214,7 @@ impl Tree<'_> {
             Operator::Source(Source::Working(..)) => "WorkTable Scan",
             Operator::Step(step, _) => match step {
                 Step::Filter(_) => "Filter",
-                Step::Compute(_) | Step::Bound { .. } => "Result",
+                Step::Compute(_) | Step::While(_) | Step::Bound { .. } => "Result",
                 Step::Unnest { .. } => "ProjectSet",
                 Step::Limit(_) => "Limit",
                 Step::Distinct(_) => "Unique",

@@ -115,6 +115,8 @@ pub enum Source {
 #[derive(Clone)]
 pub enum Step {
     Filter(Conditions),
+    /// Ends at the first row that fails them, as all later ones would.
+    While(Conditions),
     Compute(Vec<(Slot, Arc<Value>)>),
     /// A row for each element of these arrays or series, side by side. `keeps_row`: one of NULLs if all are NULL.
     Unnest {
@@ -324,7 +326,9 @@ impl Step {
     /// Its expressions that may have subqueries.
     pub fn values(&self) -> Vec<&Value> {
         match self {
-            Step::Filter(conditions) => conditions.iter().map(|it| &**it).collect(),
+            Step::Filter(conditions) | Step::While(conditions) => {
+                conditions.iter().map(|it| &**it).collect()
+            }
             Step::Compute(values)
             | Step::Unnest { sets: values, .. }
             | Step::Limit(Limit { inputs: values, .. }) => {
@@ -345,7 +349,7 @@ impl Step {
             out.extend(aggregate.order.iter().map(|it| it.slot));
         }
         match self {
-            Step::Filter(_) | Step::Compute(_) | Step::Unnest { .. } => {}
+            Step::Filter(_) | Step::While(_) | Step::Compute(_) | Step::Unnest { .. } => {}
             Step::Limit(limit) => {
                 out.extend(limit.ties.iter().flatten());
                 let counts = limit.skip.iter().chain(&limit.fetch);

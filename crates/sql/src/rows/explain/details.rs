@@ -58,6 +58,10 @@ impl Tree<'_> {
                 let terms = self.texts(conditions, shown);
                 shown.add_condition("Filter", terms);
             }
+            Step::While(conditions) => {
+                let terms = self.texts(conditions, shown);
+                shown.add_condition("Run Condition", terms);
+            }
             Step::Compute(values) => self.name_computed(values, shown),
             Step::Limit(limit) => self.name_computed(&limit.inputs, shown),
             Step::Unnest { sets, .. } => {

@@ -11,6 +11,7 @@ mod nearest;
 mod partitions;
 mod scans;
 mod steps;
+mod windows;
 
 use super::cost::{self, Estimate};
 use super::plan::{Node, Operator, Order, Source, Step};

@@ -1,17 +1,18 @@
 //! Steps over one input: which conditions and demands pass through them.
 
+use super::windows::run_conditions;
 use super::{Demand, evaluating, split};
 use crate::catalog::locale::TextOrder;
 use crate::direct::{Scalar, limits};
 use crate::rows::cost::{self, Estimate};
-use crate::rows::plan::{Aggregate, FrameEnd, Limit, Node, Operator, Order, Step, Window};
+use crate::rows::plan::{Aggregate, Limit, Node, Operator, Order, Step};
 use crate::rows::planner::Planner;
-use crate::rows::relation::{Kind, Relation};
+use crate::rows::relation::Relation;
 use crate::rows::value::{Slot, Value};
 use std::sync::Arc;
 
 /// Rows that a LIMIT is taken to let through if only its execution tells.
-const UNKNOWN_LIMIT: usize = 100;
+pub(super) const UNKNOWN_LIMIT: usize = 100;
 
 impl Planner<'_> {
     pub(super) fn step(
@@ -111,7 +112,9 @@ impl Planner<'_> {
                 keys, aggregates, ..
             } => self.grouped(keys, aggregates, input, &below, demand)?,
             Step::Window { window, .. } if window.order.starts_with(demand.order) => {
-                self.windowed(window, input, &below, demand)?
+                let (ends, rest) = run_conditions(relation, window, &below, above);
+                let node = self.windowed_while(window, input, &below, ends, demand)?;
+                return Some(self.filtered(node, rest, relation));
             }
             _ => return None,
         };
@@ -142,71 +145,6 @@ impl Planner<'_> {
                 let estimate = step.values().into_iter().fold(node.estimate, evaluating);
                 self.filtered(node.then(step, estimate), conditions, relation)
             })
-    }
-
-    /// Over all rows, or over as many as it takes of an input that has the window's order.
-    fn windowed(
-        &mut self,
-        window: &Arc<Window>,
-        input: &Relation,
-        conditions: &[Arc<Value>],
-        demand: Demand<'_>,
-    ) -> Option<Node> {
-        let over = |node: Node, estimate, is_presorted| {
-            let window = Arc::clone(window);
-            node.then(
-                Step::Window {
-                    window,
-                    is_presorted,
-                },
-                estimate,
-            )
-            .providing(input)
-        };
-        let node = self.best(input, conditions, demand.all_rows())?;
-        let all = node.estimate;
-        let whole = over(node, all.each(cost::KEEP).blocking(all.rows), false);
-        if demand.rows >= all.rows {
-            return Some(whole);
-        }
-        let alike = |keys: &[Order]| {
-            let keys = Vec::from_iter(keys.iter().map(|key| key.slot));
-            all.rows
-                / self
-                    .groups(&keys, all.rows, conditions, &input.slots)
-                    .max(1.0)
-        };
-        let ahead = match window.reach() {
-            FrameEnd::Rows(rows) => {
-                alike(&window.order[..window.partition_keys]).min(rows.max(0) as f64)
-            }
-            FrameEnd::Peer => alike(&window.order),
-        };
-        let first = Demand {
-            rows: demand.rows + ahead,
-            order: &window.order,
-            ..demand
-        };
-        if first.rows >= all.rows {
-            return Some(whole);
-        }
-        // A sort tries its input in several ways, which would multiply in windows above each other.
-        let sorted = match first.order.is_empty() || has_window(input) {
-            true => self.best(input, conditions, first),
-            false => self.sorted(input, conditions, first),
-        };
-        let presorted = sorted.map(|node| {
-            let taken = node.estimate.each(cost::KEEP);
-            over(
-                node,
-                Estimate {
-                    start: taken.until(ahead),
-                    ..taken
-                },
-                true,
-            )
-        });
-        demand.cheapest([Some(whole), presorted])
     }
 
     fn limited(
@@ -354,13 +292,6 @@ impl Planner<'_> {
                 Demand { order, ..demand },
             )
         })
-    }
-}
-
-fn has_window(relation: &Relation) -> bool {
-    match &relation.kind {
-        Kind::Step(step, input) => matches!(step, Step::Window { .. }) || has_window(input),
-        _ => false,
     }
 }
 

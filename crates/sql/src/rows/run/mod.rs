@@ -306,6 +306,12 @@ impl<'e> Execution<'e> {
                     Ok(())
                 }
             }),
+            Step::While(conditions) => {
+                self.run_while(input, &mut |it| match it.meets(node, conditions)? {
+                    true => consumer(it).map(|()| true),
+                    false => Ok(false),
+                })
+            }
             Step::Compute(values) => self.run(input, &mut |it| {
                 it.compute_at(node, values)?;
                 consumer(it)
