@@ -8,6 +8,7 @@ use crate::access::PUBLIC;
 use crate::access::policy::Policy;
 use crate::catalog::descriptor::Table;
 use crate::context::StatementContext;
+use crate::ddl::short_names::with_short_names;
 use types::{Datum, Result, Row, SqlType};
 
 /// Its object id, for `classid` columns.
@@ -26,9 +27,10 @@ pub fn all(ctx: &StatementContext) -> impl Iterator<Item = (&Table, &Policy)> {
 
 fn shown(ctx: &StatementContext, table: &Table, condition: Option<&String>) -> Datum {
     condition.map_or(Datum::Null, |it| {
+        let it = with_short_names(ctx, it, syntax::expression);
         text(&with_types(
             ctx,
-            &syntax::readable(&expression_text::shown(it, Some(table))),
+            &syntax::readable(&expression_text::shown(&it, Some(table))),
         ))
     })
 }

@@ -101,10 +101,9 @@ pub fn result(ctx: &StatementContext, routine: &Routine) -> Option<String> {
 pub fn standard_body(ctx: &StatementContext, routine: &Routine) -> Option<String> {
     (routine.language == Language::StandardSql).then(|| {
         let qualified = Qualifier::new(ctx).and_then(|it| it.body(routine));
-        match with_types(
-            ctx,
-            &syntax::readable(qualified.as_ref().unwrap_or(&routine.body)),
-        ) {
+        let body = qualified.unwrap_or_else(|| routine.body.clone());
+        let body = crate::ddl::body_with_short_names(ctx, routine, body);
+        match with_types(ctx, &syntax::readable(&body)) {
             body if body.is_empty() || body.ends_with(';') => format!("BEGIN ATOMIC\n {body}\nEND"),
             body => body,
         }

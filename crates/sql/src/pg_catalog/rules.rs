@@ -10,6 +10,7 @@ use crate::catalog::rules::Rule;
 use crate::context::StatementContext;
 use crate::ddl::later_columns::without_later_columns;
 use crate::ddl::quote_ident;
+use crate::ddl::short_names::with_short_names;
 use types::routine::Event;
 use types::{Result, Row};
 
@@ -118,7 +119,8 @@ pub fn view_text(ctx: &StatementContext, view: &View) -> String {
     let qualified = Qualifier::new(ctx).and_then(|it| it.view(view));
     let query = qualified.as_ref().unwrap_or(&view.query);
     let hiding = without_later_columns(&ctx.catalog, view, query);
-    let query = syntax::readable(hiding.as_ref().unwrap_or(query));
+    let query = with_short_names(ctx, hiding.as_ref().unwrap_or(query), syntax::query);
+    let query = syntax::readable(&query);
     with_types(ctx, &format!(" {query};"))
 }
 
@@ -159,15 +161,17 @@ fn name_of(ctx: &StatementContext, relation: ObjectId) -> Option<[String; 2]> {
 }
 
 fn written(ctx: &StatementContext, relation: &[String; 2], rule: &Rule) -> String {
-    let shown = |text: &String| with_types(ctx, &syntax::readable(text));
+    let shown = |text: &str| with_types(ctx, &syntax::readable(text));
+    let condition = |text: &String| shown(&with_short_names(ctx, text, syntax::expression));
+    let action = |text: &String| shown(&with_short_names(ctx, text, syntax::rule::action));
     let [schema, table] = relation.each_ref().map(|it| quote_ident(it));
     let (name, event) = (quote_ident(&rule.name), rule.event.name());
     let when = rule
         .when
         .as_ref()
-        .map_or_else(String::new, |it| format!("\n   WHERE {}", shown(it)));
+        .map_or_else(String::new, |it| format!("\n   WHERE {}", condition(it)));
     let instead = if rule.is_instead { "INSTEAD " } else { "" };
-    let actions = match &Vec::from_iter(rule.body.iter().map(shown))[..] {
+    let actions = match &Vec::from_iter(rule.body.iter().map(action))[..] {
         [] => "NOTHING".to_string(),
         [one] => format!(" {one}"),
         many => format!("( {};\n)", many.join(";\n ")),

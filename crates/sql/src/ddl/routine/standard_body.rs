@@ -5,8 +5,9 @@ use super::body_columns::plan;
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{Descriptor, ObjectId, Table};
 use crate::catalog::routines::Routine;
+use crate::context::StatementContext;
 use crate::ddl::view_text::Moved;
-use crate::ddl::{DdlContext, definition_types, view};
+use crate::ddl::{DdlContext, definition_types, short_names, view};
 use crate::query::names::{object_name, output_name};
 use crate::routines::{PlannedCalls, program};
 use sqlparser::ast::{self, SelectItem, VisitMut, Visitor, VisitorMut};
@@ -22,6 +23,7 @@ pub(super) enum Edit<'a, 'd> {
     Follow(Moved<'a>),
     Alias(KeptName<'a>),
     Items(Items<'a>),
+    Shorten(&'a StatementContext),
 }
 
 /// Of a new routine, with the calls that planning its body has found.
@@ -69,6 +71,24 @@ pub(crate) fn constraints_of_body(catalog: &Catalog, routine: &Routine) -> Vec<O
         .iter()
         .filter_map(|it| catalog.table(*it)?.primary_key.as_ref());
     named.chain(keys.map(|it| it.constraint_oid)).collect()
+}
+
+/// `body` is a text of the routine's: see [`short_names`].
+pub(crate) fn body_with_short_names(
+    ctx: &StatementContext,
+    routine: &Routine,
+    body: String,
+) -> String {
+    if routine.depends_on.is_empty() {
+        return body;
+    }
+    let mut shown = Routine {
+        body,
+        ..routine.clone()
+    };
+    // If that fails, the text stays as it is.
+    let _ = rewrite(&mut shown, Edit::Shorten(ctx));
+    shown.body
 }
 
 /// Gives the output columns of a name that name as their alias.
@@ -249,6 +269,10 @@ impl Edit<'_, '_> {
             }
             Edit::Items(items) => {
                 let _ = syntax::walk::visit_mut(&mut tree, items);
+                Ok(tree.to_string())
+            }
+            Edit::Shorten(ctx) => {
+                short_names::shorten(ctx, &mut tree);
                 Ok(tree.to_string())
             }
             Edit::Follow(moved) => {
