@@ -235,7 +235,7 @@ impl Session {
                 variables: variables.as_deref(),
                 calls: Some(&calls),
                 context: Some(&context),
-                values: variables.is_none().then_some(values),
+                values: Some(values),
                 is_applied: self.applies && !self.in_routine(),
                 ..Surrounding::default()
             },
@@ -407,7 +407,7 @@ impl Session {
                 variables: variables.as_deref(),
                 calls: Some(&calls),
                 context: Some(&context),
-                values: variables.is_none().then_some(values),
+                values: Some(values),
                 ..Surrounding::default()
             },
         };

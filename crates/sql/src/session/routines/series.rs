@@ -94,6 +94,7 @@ impl Session {
             let prepared = &planned.prepared;
             let fits = matches!(&prepared.plan, Plan::Change(plan) if plan.only_adds_a_row())
                 && !prepared.calls.needs_session
+                && !prepared.calls.needs_values
                 && self.is_current(prepared)
                 && planned.fits_records(&machine.values);
             noted = Some(Noted {
