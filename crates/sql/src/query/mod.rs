@@ -57,6 +57,7 @@ pub mod columns;
 pub mod common_rows;
 pub(crate) mod comparisons;
 mod constant_arrays;
+mod constant_rows;
 mod counted;
 pub(crate) mod decode;
 mod decorrelation;

@@ -3,6 +3,7 @@
 use super::aggregates::sort;
 use super::binder::{Binder, Bound, OutputColumn, unnested};
 use super::coerce::common_type;
+use super::constant_rows::constant_row;
 use super::errors::from_datafusion;
 use super::expressions::Site;
 use super::names::fold;
@@ -21,6 +22,9 @@ use sqlparser::ast;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use types::{Error, Result, SqlState, SqlType};
+
+/// So many constant rows behind each other in a union become a list: see [`super::constant_rows`].
+const MANY_ROWS: usize = 16;
 
 /// UNION, INTERSECT or EXCEPT, with or without ALL.
 #[derive(Clone, Copy, PartialEq)]
@@ -243,19 +247,38 @@ pub(super) fn unequal_columns(word: &str) -> Error {
 
 /// All parts get the same names: DataFusion 55 moves a projection from above a union into its parts, and keeps the names in it.
 fn union(parts: Vec<Bound>, columns: &[OutputColumn], all: bool) -> Result<LogicalPlan> {
-    let inputs = parts.into_iter().map(|part| {
+    let inputs = with_lists(parts, columns)?.into_iter().map(|part| {
         let rows = match all {
-            true => row_order::kept(part.plan, "part row#")?,
-            false => part.plan,
+            true => row_order::kept(part, "part row#")?,
+            false => part,
         };
         unqualified(rows, columns).map(Arc::new)
     });
-    let union = Union::try_new_with_loose_types(inputs.collect::<Result<_>>()?);
-    let rows = LogicalPlan::Union(union.map_err(from_datafusion)?);
+    let mut inputs: Vec<_> = inputs.collect::<Result<_>>()?;
+    let rows = match inputs.len() {
+        1 => Arc::unwrap_or_clone(inputs.remove(0)),
+        _ => LogicalPlan::Union(Union::try_new_with_loose_types(inputs).map_err(from_datafusion)?),
+    };
     Ok(match all {
         true => rows,
         false => LogicalPlan::Distinct(Distinct::All(Arc::new(rows))),
     })
+}
+
+/// The parts of a union, with one list in the place of many constant rows.
+fn with_lists(parts: Vec<Bound>, columns: &[OutputColumn]) -> Result<Vec<LogicalPlan>> {
+    let mut left = VecDeque::from_iter(parts.into_iter().map(|it| it.plan));
+    let mut plans = Vec::new();
+    while left.len() >= MANY_ROWS && !columns.is_empty() {
+        let rows = Vec::from_iter(left.iter().map_while(constant_row));
+        let taken = left.drain(..rows.len().max(1));
+        match rows.len() < MANY_ROWS {
+            true => plans.extend(taken),
+            false => plans.push(rows_plan(rows, columns).map_err(from_datafusion)?),
+        }
+    }
+    plans.extend(left);
+    Ok(plans)
 }
 
 /// INTERSECT and EXCEPT.
