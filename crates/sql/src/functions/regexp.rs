@@ -401,7 +401,9 @@ fn nth_group(
         }
     }
     let found = matches.find()?;
-    Ok(found.and_then(|found| found.range(group as usize)))
+    // A pattern without groups counts as its own first one.
+    let is_whole = group == 1 && pattern.captures() == 0;
+    Ok(found.and_then(|found| found.range(if is_whole { 0 } else { group as usize })))
 }
 
 // ---- SQL patterns -----------------------------------------------------------------------------

@@ -110,6 +110,7 @@ pub(crate) fn comparison_type(left: &SqlType, right: &SqlType) -> Option<SqlType
         (T::Char(_) | T::Name, other) | (other, T::Char(_) | T::Name) if CITEXT.is(other) => {
             T::Text
         }
+        (T::Time(_), T::Interval(_)) | (T::Interval(_), T::Time(_)) => T::Interval(None),
         (own, other) | (other, own) if XID.is(own) && other.is_integer() => own.clone(),
         _ if left.is_oid() && (right.is_oid() || right.is_integer()) => {
             if matches!(right, T::Int8) {

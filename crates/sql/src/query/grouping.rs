@@ -147,8 +147,9 @@ impl Binder<'_> {
         }
         let (is_distinct, exprs) = syntax::grouping_items(exprs);
         let mut groups = Vec::new();
-        for expr in exprs {
-            match expr {
+        let mut left = Vec::from_iter(exprs.iter().rev());
+        while let Some(expr) = left.pop() {
+            match unnested(expr) {
                 ast::Expr::Rollup(sets) => {
                     let sets = self.group_sets(sets, items, scope)?;
                     groups.push(Expr::GroupingSet(rollup(sets)));
@@ -161,12 +162,8 @@ impl Binder<'_> {
                     let sets = self.group_sets(sets, items, scope)?;
                     groups.push(Expr::GroupingSet(GroupingSet::GroupingSets(sets)));
                 }
-                ast::Expr::Tuple(parts) => {
-                    for part in parts {
-                        groups.push(self.group(part, items, scope)?);
-                    }
-                }
-                other => groups.push(self.group(other, items, scope)?),
+                ast::Expr::Tuple(parts) => left.extend(parts.iter().rev()),
+                _ => groups.push(self.group(expr, items, scope)?),
             }
         }
         let mut unique: Vec<Expr> = Vec::new();

@@ -27,13 +27,13 @@ pub async fn complete(
                 .position(|(name, _)| *name == "reltuples")
                 .expect("pg_class has it");
             for row in &mut rows {
-                if let Datum::Oid(oid) = row[0]
-                    && let Some(count) = ctx
-                        .catalog
-                        .table(oid)
-                        .and_then(|it| counts.get(&it.data_id))
-                {
-                    row[column] = Datum::Float4(count.rows as f32);
+                let Datum::Oid(oid) = row[0] else { continue };
+                let indexed = ctx.catalog.table_of_index(oid);
+                let table = indexed.or_else(|| ctx.catalog.table(oid));
+                match table.and_then(|it| counts.get(&it.data_id)) {
+                    Some(count) => row[column] = Datum::Float4(count.rows as f32),
+                    None if indexed.is_some() => row[column] = Datum::Float4(0.0),
+                    None => {}
                 }
             }
             Ok(rows)
