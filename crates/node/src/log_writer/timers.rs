@@ -192,7 +192,15 @@ impl LogWriter {
                 }
                 member.attempts += 1;
                 let (term, attempt) = (member.group.term(), member.attempts);
-                tracing::debug!(shard = shard.0, term, attempt, "stands for election");
+                match member.last_leader {
+                    // No move records this, and it explains why transactions lose their locks.
+                    Some(leader) if attempt == 1 && leader != self.store => tracing::info!(
+                        shard = shard.0,
+                        leader = leader.0,
+                        "stands for election: the leader is silent or has resigned"
+                    ),
+                    _ => tracing::debug!(shard = shard.0, term, attempt, "stands for election"),
+                }
                 // It fails only for a replica that has no vote.
                 let _ = member.group.campaign();
             } else if member.group.is_transferring() {
