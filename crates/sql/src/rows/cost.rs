@@ -4,6 +4,10 @@ use crate::direct::Scalar;
 
 /// Finding one key.
 pub const GET: f64 = 1.5;
+/// In addition if the row cache does not have it, so that the tree is asked and a block decoded (decision 20).
+const TREE_GET: f64 = 4.5;
+/// So many rows of one table are taken to be in the row cache.
+const CACHED_ROWS: f64 = 1_000_000.0;
 /// A key or a page that another node is asked for, among many in one exchange: the work of both.
 pub const FAR_READ: f64 = 10.0;
 /// Beginning a page of a scan, and each entry in it.
@@ -39,6 +43,12 @@ pub const BATCH_BYTE: f64 = 0.15;
 pub const BATCH_COPIES: f64 = 10.0;
 /// DataFusion: each pair of rows in a join without an equality.
 pub const BATCH_PAIR: f64 = 0.003;
+
+/// Finding the row of an index entry, in a table of so many. Rows that lie in the order of the index are in blocks that were just read.
+pub fn of_fetch(table_rows: f64, correlation: f64) -> f64 {
+    let missed = (1.0 - CACHED_ROWS / table_rows).max(0.0) * (1.0 - correlation.abs());
+    GET * (1.0 - correlation.abs() / 4.0) + missed * TREE_GET
+}
 
 /// One evaluation of an expression. The values of a list are free if they are the same for all rows: long lists are looked up.
 pub fn of_expression(scalar: &Scalar) -> f64 {

@@ -119,7 +119,7 @@ impl Planner<'_> {
             let mut estimate = self.reading(
                 &path,
                 all * read.unwrap_or_else(|| self.selectivity(&bounds, relation, all)),
-                statistics.correlation(&path),
+                cost::of_fetch(all, statistics.correlation(&path)),
             );
             if let Some(partitions) = &path.partitions {
                 estimate = self.in_partitions(partitions, relation, &bounds, estimate, all);
@@ -284,8 +284,8 @@ impl Planner<'_> {
         ))
     }
 
-    /// Rows that lie in the order of the index are found in blocks that were just read.
-    fn reading(&self, path: &AccessPath, rows: f64, correlation: f64) -> Estimate {
+    /// `fetch`: the work of finding the row of an index entry.
+    fn reading(&self, path: &AccessPath, rows: f64, fetch: f64) -> Estimate {
         let keys = match &path.locator {
             Locator::Points {
                 list: List::Values(values),
@@ -300,7 +300,7 @@ impl Planner<'_> {
         let fetch = if path.access == Access::Primary {
             0.0
         } else {
-            cost::GET * (1.0 - correlation.abs() / 4.0)
+            fetch
         };
         let (rows, seek) = match is_single(path)
             || path.is_point() && matches!(path.locator, Locator::Points { .. })
