@@ -5,6 +5,7 @@
 //! shard takes its number along when it moves. What gateways do (parsing, planning, joins) is no shard's load.
 //! Nor are the cluster manager's own rows: each move writes some, and would be a reason for the next.
 //! Nor are the rows of a single pass over a shard, as ANALYZE and dumps make one: it is over before a move could help.
+//! Nor are those that large queries read at their own node: all replicas share them, wherever the lease is.
 //!
 //! A request pays one atomic addition and one comparison. Only when the sum passes a mark does it take the [`Meter`]'s lock,
 //! to leave its key and its gateway in the sample: about a hundred times a second, however busy the shard is. A commit takes it to leave its gateway.

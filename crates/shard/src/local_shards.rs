@@ -400,6 +400,20 @@ impl ShardServer for LocalShards {
         self.read_history(shard, request)
     }
 
+    fn ask_changes(
+        &self,
+        shard: ShardId,
+        span: &Span,
+        after: Timestamp,
+        upto: Timestamp,
+    ) -> Answer<Changes> {
+        let replica = ready!(self.replica(shard));
+        MaybeReady::ready(match self.changes(shard, span, after, upto) {
+            Changes::Unknown if upto > replica.lease_end() => Err(replica.not_holder()),
+            changes => self.check_key(&replica, &span.start).map(|()| changes),
+        })
+    }
+
     fn changes(&self, shard: ShardId, span: &Span, after: Timestamp, upto: Timestamp) -> Changes {
         match self
             .replicas

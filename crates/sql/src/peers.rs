@@ -84,6 +84,11 @@ pub trait Peers: Transport {
     /// All that may have sessions, also those that are out of reach. None leaves this list while the process runs, so a node that
     /// is the only one again still checks its reservations of sequences.
     fn other_nodes(&self) -> Vec<StoreId>;
+
+    /// Whether a call to it would not have to wait for a connection.
+    fn is_connected(&self, _node: StoreId) -> bool {
+        true
+    }
 }
 
 impl Instance {

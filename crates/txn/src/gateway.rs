@@ -43,6 +43,7 @@ mod opening_tests;
 mod over_shards;
 mod pools;
 mod roll_call;
+mod scanners;
 mod scans;
 mod search;
 mod snapshot;
@@ -247,12 +248,24 @@ impl Shards for Gateway {
         self.shared.is_unchanged(span, after, upto)
     }
 
+    fn ask_changes(&self, span: &Span, after: Timestamp, upto: Timestamp) -> MaybeReady<Changes> {
+        MaybeReady::pending(Arc::clone(&self.shared).ask_changes(span.clone(), after, upto))
+    }
+
     fn history(&self, request: &HistoryRequest) -> MaybeReady<Result<HistoryPage>> {
         MaybeReady::pending(Arc::clone(&self.shared).history(request.clone()))
     }
 
     fn locate(&self, span: &Span, at: Timestamp) -> Location {
         self.shared.locate(span, at)
+    }
+
+    fn scanners(&self, rows: &Span) -> Vec<(Key, Option<StoreId>)> {
+        self.shared.scanners(rows)
+    }
+
+    fn catch_up_to_scan(&self, key: &[u8], at: Timestamp) -> MaybeReady<()> {
+        self.shared.catch_up_to_scan(key, at)
     }
 
     fn catch_up(&self, spans: &[Span], at: Timestamp, saving: Duration) -> MaybeReady<()> {

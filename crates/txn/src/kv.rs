@@ -449,6 +449,11 @@ pub trait Shards: Send + Sync + 'static {
         MaybeReady::ready(self.changes(span, after, upto).are_none())
     }
 
+    /// [`Shards::changes`] as the lease holder knows them, here or elsewhere. Unknown for a span of several shards.
+    fn ask_changes(&self, span: &Span, after: Timestamp, upto: Timestamp) -> MaybeReady<Changes> {
+        MaybeReady::ready(self.changes(span, after, upto))
+    }
+
     /// One page of what commits have done to keys, with their values before and after. As a read at the request's `upto` it waits
     /// for commits in flight, and stays true. 72000 if the history since `after` is not kept any more.
     ///
@@ -464,6 +469,17 @@ pub trait Shards: Send + Sync + 'static {
             holder: None,
             is_near: true,
         }
+    }
+
+    /// The replicas that share the large scans of a table's rows: for each shard, in key order, where its part of `rows` ends and
+    /// who scans it; `None`: its lease holder. Asks no other node.
+    fn scanners(&self, _rows: &Span) -> Vec<(Key, Option<StoreId>)> {
+        Vec::new()
+    }
+
+    /// As [`Shards::catch_up`] before a long scan of the shard that holds `key`, which is worth a call to another region.
+    fn catch_up_to_scan(&self, _key: &[u8], _at: Timestamp) -> MaybeReady<()> {
+        MaybeReady::ready(())
     }
 
     /// Before many reads as of `at`: has this node's replicas of the spans catch up, so that they answer in place of their lease holders.

@@ -215,6 +215,17 @@ pub trait ShardServer: Send + Sync {
         MaybeReady::ready(Ok(false))
     }
 
+    /// [`ShardServer::changes`] as a call. A store that does not know them because the lease is elsewhere refuses.
+    fn ask_changes(
+        &self,
+        shard: ShardId,
+        span: &Span,
+        after: Timestamp,
+        upto: Timestamp,
+    ) -> Answer<Changes> {
+        MaybeReady::ready(Ok(self.changes(shard, span, after, upto)))
+    }
+
     /// Whether [`ShardServer::changes`] knows that there are none.
     fn is_unchanged(
         &self,
@@ -245,8 +256,8 @@ pub trait ShardServer: Send + Sync {
         None
     }
 
-    /// See [`crate::kv::Shards::changes`]; the span lies within the shard. Unknown unless this store has held
-    /// the lease for the whole time.
+    /// See [`crate::kv::Shards::changes`]; the span lies within the shard. Unknown unless this store holds
+    /// the lease, and has held it for all commits of that time.
     fn changes(
         &self,
         _shard: ShardId,

@@ -2,8 +2,10 @@
 //! pass a network that the test can break. Real shards and processes are in `crates/server/tests/process/spread.rs`.
 
 mod answers;
+mod broadcast;
 mod faults;
 mod joins;
+mod replicas;
 mod samples;
 mod snapshots;
 
@@ -37,6 +39,10 @@ enum Fate {
     Unsent,
     /// The node runs it.
     AnswerLost,
+    /// The node takes the request for one of another release.
+    OtherVersion,
+    /// It knows no joins.
+    NoJoins,
 }
 
 /// Is asked before each call, and may change the map.
@@ -48,6 +54,8 @@ struct Map {
     borders: Vec<Key>,
     /// The shards are dealt to these nodes in turn.
     holders: Vec<u64>,
+    /// The same for their scans. With any, only lease holders know of changes.
+    scanners: Vec<u64>,
 }
 
 /// What the nodes share.
@@ -61,7 +69,7 @@ struct Cluster {
     /// From this key on, shards give no snapshots.
     lost: Mutex<Option<Key>>,
     calls: Mutex<usize>,
-    /// Pages of users' tables that any node has read from the store.
+    /// Pages of users' tables that any node has read from the store for queries. Those of samples are shorter.
     pages: Mutex<usize>,
 }
 
@@ -222,7 +230,7 @@ impl Shards for Node {
 
     fn scan(&self, request: ScanRequest) -> MaybeReady<Result<ScanPage>> {
         if is_user_key(&request.span.start) {
-            *self.cluster.pages.lock() += usize::from(request.limit > 1000);
+            *self.cluster.pages.lock() += usize::from(request.limit >= 8192);
             if self.number > 1 && *self.cluster.hangs.lock() {
                 return MaybeReady::pending(std::future::pending());
             }
@@ -230,8 +238,23 @@ impl Shards for Node {
         self.shards.scan(request)
     }
 
+    fn scanners(&self, rows: &Span) -> Vec<(Key, Option<StoreId>)> {
+        let map = self.cluster.map.lock();
+        let ends = map.borders.iter().chain([&rows.end]).cloned();
+        ends.zip(map.scanners.iter().cycle().map(|it| Some(StoreId(*it))))
+            .collect()
+    }
+
     fn changes(&self, span: &Span, after: Timestamp, upto: Timestamp) -> Changes {
-        self.shards.changes(span, after, upto)
+        let is_holder = self.locate(span, upto).is_near;
+        match is_holder || self.cluster.map.lock().scanners.is_empty() {
+            true => self.shards.changes(span, after, upto),
+            false => Changes::Unknown,
+        }
+    }
+
+    fn ask_changes(&self, span: &Span, after: Timestamp, upto: Timestamp) -> MaybeReady<Changes> {
+        self.shards.ask_changes(span, after, upto)
     }
 
     fn history(&self, request: &HistoryRequest) -> MaybeReady<Result<HistoryPage>> {
@@ -290,6 +313,15 @@ impl Shards for Node {
     }
 }
 
+/// With another byte behind `mark`.
+fn garbled(request: &[u8], mark: &[u8]) -> Bytes {
+    let mut bytes = request.to_vec();
+    if let Some(place) = request.windows(mark.len()).position(|it| it == mark) {
+        bytes[place + mark.len()] = b'?';
+    }
+    bytes.into()
+}
+
 impl Transport for Node {
     fn send(&self, to: StoreId, message: Bytes) {
         if let Some(peer) = self.peer(to) {
@@ -303,13 +335,18 @@ impl Transport for Node {
             Some(script) => script(&mut self.cluster.map.lock()),
             None => Fate::Answered,
         };
+        let request = match fate {
+            Fate::OtherVersion => garbled(&request, b"\"version\":\""),
+            Fate::NoJoins => garbled(&request, b"{\"Joi"),
+            _ => request,
+        };
         let peer = self.peer(to).filter(|_| !matches!(fate, Fate::Unsent));
         // As at a real node, the call goes on when its caller has gone.
         let answer = peer.map(|peer| tokio::spawn(peer.answer_peer(request)));
         Box::pin(async move {
             let answer = answer.ok_or(CallError::Unsent("out of reach".into()))?;
             match (answer.await, fate) {
-                (Ok(answer), Fate::Answered) => Ok(answer),
+                (Ok(answer), Fate::Answered | Fate::OtherVersion | Fate::NoJoins) => Ok(answer),
                 _ => Err(CallError::Broken("the connection broke".into())),
             }
         })

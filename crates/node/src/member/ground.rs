@@ -196,7 +196,7 @@ impl Member {
             self.replica.extend(end);
             ground.granted = true;
         } else if self.group.log().applied().position.index >= ground.index {
-            self.replica.grant(lease, clock.now(), end);
+            self.replica.grant(lease, self.commit_ts, clock.now(), end);
             ground.granted = true;
         }
         self.ground = Some(ground);

@@ -148,6 +148,10 @@ impl Link {
         })
     }
 
+    pub fn is_up(&self) -> bool {
+        self.target.borrow().is_reached
+    }
+
     /// Where the peer is said to be.
     pub fn aim(&self, address: &str) {
         self.target.send_if_modified(|target| target.aim(address));

@@ -118,6 +118,10 @@ impl sql::peers::Peers for RpcTransport {
         self.setup.me.borrow().store.unwrap_or(StoreId(0))
     }
 
+    fn is_connected(&self, node: StoreId) -> bool {
+        self.link(node).is_some_and(|link| link.is_up())
+    }
+
     fn other_nodes(&self) -> Vec<StoreId> {
         self.links.read().keys().copied().collect()
     }

@@ -73,6 +73,16 @@ async fn a_query_outlives_a_split_a_move_and_a_node() {
     })
     .await;
 
+    // Each replica scans one of the three shards, whoever has the leases, and sees every commit.
+    column(&client, "SET phantom.spread = always").await;
+    let noted = "SELECT count(*) FROM t WHERE note = 'new'";
+    for (count, id) in (1..).zip([1, 30_000, ROWS, 2]) {
+        act(&format!("UPDATE t SET note = 'new' WHERE id = {id}")).await;
+        assert_eq!(column(&client, noted).await, [format!("{count}")]);
+    }
+    let plan = column(&client, &format!("EXPLAIN ANALYZE {noted}")).await;
+    assert_eq!(plan.join("\n").matches("slices=").count(), 3, "{plan:?}");
+
     // The node of the first shard, which has several slices, is killed.
     let victim = nodes.remove(lease_holder(&operator).await as usize - 1);
     let client = nodes[1].connect().await;

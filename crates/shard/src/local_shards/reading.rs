@@ -10,6 +10,10 @@ use txn::kv::{Key, ScanPage, ScanRequest, Value, Visitor};
 use txn::shard_server::{Answer, Failure, ShardServer};
 use types::{MaybeReady, StoreId, Timestamp};
 
+/// Pages of so many rows are read for large queries and their column cache. Were their rows load, the shard would be split or moved
+/// for it, and then be read again (decision 76).
+const BATCH_PAGE_ROWS: usize = 8192;
+
 impl LocalShards {
     pub(super) fn read_version(
         &self,
@@ -190,6 +194,9 @@ impl LocalShards {
             Ok(Some(resume)) => (&span.start, resume),
             _ => (&span.start, &span.end),
         };
+        if request.limit >= BATCH_PAGE_ROWS {
+            (rows, bytes) = (0, 0);
+        }
         replica.load.scanned(self.gateway, reach, rows, bytes);
         Some(match failed {
             Some(error) => Err(error.into()),

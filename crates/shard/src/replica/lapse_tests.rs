@@ -57,7 +57,12 @@ pub(super) fn holder() -> Replica {
     };
     let descriptor = ShardMap::single(place).shards()[0].clone();
     let replica = Replica::new(descriptor, Arc::new(shared));
-    replica.grant(HELD, millis(1000), LeaseEnd::new(millis(2000)));
+    replica.grant(
+        HELD,
+        millis(1000),
+        millis(1000),
+        LeaseEnd::new(millis(2000)),
+    );
     replica
 }
 
@@ -89,7 +94,7 @@ fn locks_stand_when_the_lease_is_confirmed_in_its_term() {
     replica.lapse(millis(3500));
     assert!(matches!(commit(&replica, 1600), Ok(Submit::Late(_))));
     // It is the loop's again before a majority is bound.
-    replica.grant(CONFIRMED, millis(1700), LeaseEnd::default());
+    replica.grant(CONFIRMED, millis(1000), millis(1700), LeaseEnd::default());
     assert!(matches!(commit(&replica, 1800), Ok(Submit::Late(_))));
     replica.extend(LeaseEnd::new(millis(4000)));
     assert!(matches!(commit(&replica, 1900), Ok(Submit::Queued(..))));
@@ -99,7 +104,7 @@ fn locks_stand_when_the_lease_is_confirmed_in_its_term() {
 fn a_lease_that_is_not_confirmed_is_not_waited_for_longer_than_that() {
     let replica = holder();
     replica.lapse(millis(3500));
-    replica.grant(CONFIRMED, millis(1700), LeaseEnd::default());
+    replica.grant(CONFIRMED, millis(1000), millis(1700), LeaseEnd::default());
     assert!(matches!(commit(&replica, 3501), Err(Failure::Refused(_))));
 }
 
@@ -114,7 +119,12 @@ fn locks_are_gone_in_another_term() {
         term: 6,
         confirmed: 1,
     };
-    replica.grant(next, millis(1700), LeaseEnd::new(millis(4000)));
+    replica.grant(
+        next,
+        millis(1000),
+        millis(1700),
+        LeaseEnd::new(millis(4000)),
+    );
     let refused = commit(&replica, 1800);
     assert!(matches!(
         refused,

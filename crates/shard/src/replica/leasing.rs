@@ -48,9 +48,13 @@ impl Replica {
         self.state.lock().lease
     }
 
-    /// A lease begins: all that was ever acknowledged is applied, and `start` is above it.
-    pub fn grant(&self, lease: LeaseId, start: Timestamp, end: LeaseEnd) {
+    /// A lease begins: all that was ever acknowledged is applied, and `start` is above it. No applied commit is above `written`.
+    pub fn grant(&self, lease: LeaseId, written: Timestamp, start: Timestamp, end: LeaseEnd) {
         let mut state = self.state.lock();
+        // Then nothing is or will be committed between the two, so rows that were read under earlier leases can be kept.
+        let is_settled = state.sequencer.in_flight() == 0
+            && state.orphans.is_empty()
+            && state.prepared.is_empty();
         state.put_aside();
         state.end_waits();
         self.note_frozen(&state);
@@ -60,7 +64,7 @@ impl Replica {
         state.is_new = false;
         state.lease = Some(lease);
         state.sequencer = Sequencer::new(start);
-        state.table_changes = TableChanges::new(start);
+        state.table_changes = TableChanges::new(if is_settled { written } else { start });
         state.written = Default::default();
         state.catalog_at = Timestamp::ZERO;
         state.offers = Offers::default();

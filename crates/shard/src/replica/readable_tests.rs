@@ -74,7 +74,12 @@ fn a_commit_follows_an_outcome_only_while_that_is_queued_under_this_lease() {
     assert!(waits());
     decide(&replica, 1100);
     let lease = replica.lease().unwrap();
-    replica.grant(lease, millis(1200), LeaseEnd::new(millis(2000)));
+    replica.grant(
+        lease,
+        millis(1000),
+        millis(1200),
+        LeaseEnd::new(millis(2000)),
+    );
     assert!(waits());
     decide(&replica, 1100);
     assert!(matches!(commit(&replica, 1500), Ok(Submit::Queued(..))));

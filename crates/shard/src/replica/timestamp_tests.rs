@@ -2,6 +2,7 @@
 
 use super::lapse_tests::{holder, millis};
 use super::*;
+use crate::lease_end::LeaseEnd;
 use crate::prepared::Known;
 use txn::shard_server::ConfirmRequest;
 use types::key::index_prefix;
@@ -68,6 +69,20 @@ fn rows_that_were_called_unchanged_stay_so() {
     let changes = replica.changes(&rows(), millis(1000), millis(1200));
     assert!(matches!(changes, Changes::Keys(keys) if keys.is_empty()));
     assert_eq!(prepared_at(&replica, 1300), millis(1300));
+}
+
+#[test]
+fn a_new_lease_vouches_for_the_time_since_the_last_commit_unless_one_is_open() {
+    let replica = holder();
+    let lease = replica.lease().expect("it holds one");
+    let grant = |at| replica.grant(lease, millis(500), millis(at), LeaseEnd::new(millis(2000)));
+    let since = |after| replica.changes(&rows(), millis(after), millis(1200));
+    grant(1050);
+    assert!(since(500).are_none());
+    assert_eq!(since(499), Changes::Unknown);
+    prepared_at(&replica, 1300);
+    grant(1400);
+    assert_eq!(since(500), Changes::Unknown);
 }
 
 #[test]

@@ -1,7 +1,9 @@
 //! The step of a plan that stands for a scan over several nodes, and for the steps that those nodes run above it.
 
 use super::Plan;
-use super::gather::{NodeCounts, gather};
+use super::counts::NodeCounts;
+use super::gather::gather;
+use super::tail::Tail;
 use crate::context::StatementContext;
 use crate::instance::Instance;
 use crate::query::TableData;
@@ -20,7 +22,8 @@ use datafusion::physical_plan::{
 };
 use std::fmt;
 use std::sync::Arc;
-use txn::kv::Span;
+use txn::kv::{Key, Span};
+use types::StoreId;
 
 /// The rows that are read.
 pub(super) struct Source {
@@ -37,12 +40,23 @@ pub(super) struct Source {
     pub bounded: bool,
     /// In key order; each lay in one shard when the plan was made.
     pub spans: Vec<Span>,
+    /// See [`txn::kv::Shards::scanners`]; empty: the lease holders scan.
+    pub scanners: Vec<(Key, Option<StoreId>)>,
+    /// The gateway had all leases when the plan was made.
+    pub is_held_here: bool,
     /// Guessed.
     pub rows: usize,
     /// Of a stored row; guessed, too.
     pub row_bytes: usize,
     /// Rows are to come in key order, as those of a scan with one partition do.
     pub keeps_order: bool,
+}
+
+impl Source {
+    /// Guessed rows of a span.
+    pub fn span_rows(&self) -> usize {
+        self.rows / self.spans.len().max(1)
+    }
 }
 
 /// See the module.
@@ -52,6 +66,7 @@ pub(crate) struct SpreadExec {
     pub(super) key_filters: Vec<KeyFilter>,
     /// What the nodes run above the scan, from the bottom up. The inputs of these steps are never run.
     pub(super) steps: Vec<Plan>,
+    pub(super) tail: Option<Arc<Tail>>,
     pub(super) counts: Arc<NodeCounts>,
     tells_facts: bool,
     properties: Arc<PlanProperties>,
@@ -69,6 +84,7 @@ impl SpreadExec {
             source: Arc::new(source),
             key_filters: Vec::new(),
             steps: Vec::new(),
+            tail: None,
             counts: Arc::default(),
             tells_facts: false,
             properties: Arc::new(properties.with_scheduling_type(SchedulingType::Cooperative)),

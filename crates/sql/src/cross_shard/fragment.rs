@@ -4,6 +4,7 @@
 
 use super::Plan;
 use super::expression::{Decoder, Encoder, Expression, unknown};
+use super::join::Join;
 use super::wire::Values;
 use crate::arrow_bridge::sql_type_of;
 use crate::functions::{Registry, aggregates};
@@ -59,6 +60,8 @@ pub(super) enum Step {
         limit: Option<usize>,
     },
     Project(Vec<(Expression, String)>),
+    /// Only in a tail.
+    Join(Box<Join>),
     /// Gives the states of the aggregates.
     Aggregate {
         groups: Vec<(Expression, String)>,
@@ -81,6 +84,16 @@ pub(super) struct Aggregate {
     distinct: bool,
     filter: Option<Expression>,
     name: String,
+}
+
+impl Fragment {
+    /// What the keys of joins take.
+    pub fn key_bytes(&self) -> usize {
+        self.keys
+            .iter()
+            .map(|it| it.words.array.len() * size_of::<u64>())
+            .sum()
+    }
 }
 
 impl Keys {
@@ -198,6 +211,7 @@ impl Step {
                 let filter = filter.apply_projection(projection.clone())?;
                 Arc::new(filter.with_fetch(*limit).build()?)
             }
+            Step::Join(join) => join.above(input, &decoder)?,
             Step::Project(columns) => Arc::new(ProjectionExec::try_new(named(columns)?, input)?),
             Step::Aggregate { groups, calls } => {
                 let filters = calls.iter().map(|call| call.filter.as_ref());

@@ -6,23 +6,22 @@
 use super::exec::SpreadExec;
 use super::fragment::{Fragment, Keys, Step};
 use super::service::apart;
-use super::slice::{Output, Slice};
+use super::slice::{Output, Slice, with_schema};
+use super::tail::Tail;
 use super::wire;
 use crate::peers::{CANCEL_SLICE, Peers};
 use crate::query::errors::external;
 use crate::query::join_keys::Sieve;
 use crate::query::scan::PAGE_ROWS;
-use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
+use datafusion::arrow::array::RecordBatch;
 use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::TaskContext;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryLimit};
 use datafusion::physical_plan::ExecutionPlan;
 use futures::stream::{self, FuturesUnordered};
 use futures::{Stream, StreamExt, TryStreamExt};
-use parking_lot::Mutex;
-use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
-use txn::kv::Span;
+use txn::kv::{Key, Span};
 use types::StoreId;
 use types::env::BoxFuture;
 
@@ -38,60 +37,14 @@ const MAX_READ_FACTOR: usize = 32;
 const FIRST_READ_FACTOR: usize = 4;
 /// The keys of a join are sent if they take at most so many bytes for each row of a span.
 const KEY_BYTES_PER_ROW: usize = 4;
-
-/// What each node has done for one scan; `None` is the gateway.
-#[derive(Default)]
-pub(super) struct NodeCounts(Mutex<BTreeMap<Option<StoreId>, Counts>>);
-
-#[derive(Default)]
-struct Counts {
-    slices: usize,
-    read_rows: usize,
-    rows: usize,
-    /// Of requests and answers.
-    bytes: usize,
-    nanos: u64,
-    /// Slices without an answer. After the first, the node is asked for no more.
-    failures: usize,
-}
-
-impl NodeCounts {
-    /// As EXPLAIN ANALYZE shows them; times are milliseconds.
-    pub fn lines(&self, timing: bool) -> Vec<String> {
-        let line = |(node, it): (&Option<StoreId>, &Counts)| {
-            let node = node.map_or("Gateway".to_owned(), |node| format!("Node {}", node.0));
-            let (slices, read, rows, bytes) = (it.slices, it.read_rows, it.rows, it.bytes);
-            let mut line = format!("{node}: slices={slices} read={read} rows={rows} bytes={bytes}");
-            if timing {
-                line += &format!(" time={:.3}", it.nanos as f64 / 1e6);
-            }
-            if it.failures > 0 {
-                line += &format!(" failed={}", it.failures);
-            }
-            line
-        };
-        self.0.lock().iter().map(line).collect()
-    }
-
-    fn add(&self, node: Option<StoreId>, output: Option<&Output>, bytes: usize) {
-        let mut nodes = self.0.lock();
-        let counts = nodes.entry(node).or_default();
-        counts.bytes += bytes;
-        let Some(output) = output else {
-            counts.failures += 1;
-            return;
-        };
-        counts.slices += 1;
-        counts.read_rows += output.read_rows;
-        counts.rows += output.batches.iter().map(|it| it.num_rows()).sum::<usize>();
-        counts.nanos += output.nanos;
-    }
-
-    fn has_failed(&self, node: StoreId) -> bool {
-        let nodes = self.0.lock();
-        nodes.get(&Some(node)).is_some_and(|it| it.failures > 0)
-    }
-}
+/// Build sides of so few bytes are sent with every slice: a request has about as many anyway.
+const SLIGHT_BUILD_BYTES: usize = 4 << 10;
+/// Larger ones are sent if a slice is expected to join rows of so many times their bytes. That pays for hashing them again, too.
+const JOINED_FACTOR: usize = 8;
+/// For that a slice may collect so many times the bytes of an output.
+const MAX_JOINED_OUTPUTS: usize = 4;
+/// A whole tail may take so many times the bytes that its build sides may.
+const ENCODED_FACTOR: usize = 2;
 
 /// The batches of these spans. Nothing is begun before the stream is polled.
 pub(super) fn gather(
@@ -118,7 +71,15 @@ pub(super) fn gather(
 }
 
 /// A slice's output, and the next slice of its span.
-type Outcome = Result<(Output, Option<Slice>)>;
+type Outcome = Result<(Output, Option<Next>)>;
+
+/// What is left of a span, and what its slices so far have shown.
+struct Next {
+    span: Span,
+    read_rows: usize,
+    /// What the fragment has given for each row that the last slice has read.
+    bytes_per_row: Option<f64>,
+}
 
 /// One partition.
 struct Gatherer {
@@ -143,15 +104,14 @@ impl Gatherer {
             while self.running.len() < self.job.spans_at_once
                 && let Some(span) = self.spans.next()
             {
-                self.begin(self.job.first_slice(span));
+                self.begin(Next {
+                    span,
+                    read_rows: 0,
+                    bytes_per_row: None,
+                });
             }
             if let Some(batch) = self.output.as_mut().and_then(|it| it.batches.pop()) {
-                // The fields that the plan has promised, not those that the fragment has made again.
-                let rows = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
-                let (schema, columns) = (self.job.spread.schema(), batch.columns().to_vec());
-                return Ok(Some(RecordBatch::try_new_with_options(
-                    schema, columns, &rows,
-                )?));
+                return with_schema(&batch, self.job.spread.schema()).map(Some);
             }
             self.output = None;
             let Some(outcome) = self.running.next().await else {
@@ -159,17 +119,24 @@ impl Gatherer {
             };
             let broken = || DataFusionError::Internal("a slice broke off".into());
             let (mut output, next) = outcome.ok_or_else(broken)??;
-            output.batches.reverse();
-            self.output = Some(output);
             if let Some(next) = next {
                 self.begin(next);
             }
+            if let Some(tail) = &self.job.spread.tail
+                && output.joined_bytes.is_some()
+            {
+                for batch in output.batches.drain(..) {
+                    tail.give(batch).await;
+                }
+            }
+            output.batches.reverse();
+            self.output = Some(output);
         }
     }
 
-    fn begin(&mut self, slice: Slice) {
+    fn begin(&mut self, next: Next) {
         let (job, context) = (self.job.clone(), &self.job.spread.source.context);
-        let work = async move { job.run(slice).await };
+        let work = async move { job.run(next).await };
         self.running
             .push(apart(&context.env, &context.cancel, work));
     }
@@ -193,7 +160,7 @@ impl Job {
         let steps = steps.map(|step| Step::of(step.as_ref(), &source.instance.registry, false));
         let changed = || DataFusionError::Internal("a step can no longer travel".into());
         let steps: Vec<Step> = steps.collect::<Option<_>>().ok_or_else(changed)?;
-        let key_bytes = source.rows / source.spans.len().max(1) * KEY_BYTES_PER_ROW;
+        let key_bytes = source.span_rows() * KEY_BYTES_PER_ROW;
         let keys = spread.key_filters.iter().filter_map(|filter| {
             let set = filter.keys.set()?;
             (set.words.inner().len() <= key_bytes).then(|| Keys::new(filter.column, set))
@@ -220,11 +187,79 @@ impl Job {
         })
     }
 
-    fn first_slice(&self, span: Span) -> Slice {
+    /// A slice of as many rows as are expected to give so many bytes.
+    fn slice(&self, next: &Next, bytes: usize) -> Slice {
+        let rows = match next.bytes_per_row {
+            Some(each) => self
+                .rows_of(MAX_READ_FACTOR)
+                .min((bytes as f64 / each) as usize),
+            None => self.rows_of(FIRST_READ_FACTOR),
+        };
         Slice {
-            span,
-            rows: self.rows_of(FIRST_READ_FACTOR),
-            bytes: self.slice_bytes,
+            span: next.span.clone(),
+            rows,
+            bytes,
+        }
+    }
+
+    /// The tail and the bytes of its build sides, if those are known and small beside a span.
+    fn small_tail(&self) -> Option<(&Tail, usize)> {
+        let (tail, source) = (self.spread.tail.as_deref()?, &self.spread.source);
+        let span_bytes = source.span_rows().saturating_mul(source.row_bytes);
+        let most = span_bytes.min(self.slice_bytes * MAX_JOINED_OUTPUTS) / JOINED_FACTOR;
+        let bytes = tail.build_bytes()?;
+        (bytes <= most.max(SLIGHT_BUILD_BYTES)).then_some((tail, bytes))
+    }
+
+    /// What another node is asked for.
+    fn order(&self, next: &Next) -> (Slice, Option<&Tail>) {
+        let (mut slice, span_rows) = (
+            self.slice(next, self.slice_bytes),
+            self.spread.source.span_rows(),
+        );
+        // With its expressions. It is encoded only if its rows are worth it.
+        let fits = |tail: &Tail, build_bytes: usize| {
+            let encoded = tail.encoded(&self.spread.source.instance.registry);
+            encoded.is_some_and(|it| it.len() <= build_bytes * ENCODED_FACTOR)
+        };
+        match (self.small_tail(), next.bytes_per_row) {
+            (Some((tail, ..=SLIGHT_BUILD_BYTES)), _) if fits(tail, SLIGHT_BUILD_BYTES) => {
+                return (slice, Some(tail));
+            }
+            (Some((tail, bytes)), Some(each)) => {
+                let long = self.slice(next, self.slice_bytes.max(bytes * JOINED_FACTOR));
+                // A span that has more rows than were guessed is taken to go on.
+                let left = span_rows
+                    .saturating_sub(next.read_rows)
+                    .max(next.read_rows / 2);
+                let expected = each * left.min(self.rows_of(MAX_READ_FACTOR)) as f64;
+                let most = expected as usize / JOINED_FACTOR;
+                if bytes <= most && fits(tail, most) {
+                    return (long, Some(tail));
+                }
+            }
+            // One page shows how many rows pass the fragment, unless the keys of joins make one more request costly.
+            (Some(_), None) if self.fragment.key_bytes() <= span_rows / JOINED_FACTOR => {
+                slice.rows = 1
+            }
+            _ => {}
+        }
+        (slice, None)
+    }
+
+    /// The nodes to ask in turn for the shard that has `key`, before the gateway runs the slice.
+    fn nodes(&self, key: &Key, holder: Option<StoreId>) -> [Option<StoreId>; 2] {
+        let source = &self.spread.source;
+        let shard = source.scanners.partition_point(|(end, _)| end <= key);
+        let scanner = source.scanners.get(shard).and_then(|(_, it)| *it);
+        // To read rows that are here takes less than to receive them.
+        let pays = !source.is_held_here
+            || self.fragment.steps.iter().any(Step::reduces)
+            || self.small_tail().is_some_and(|(tail, _)| tail.reduces);
+        match scanner.zip(source.instance.peers.get()) {
+            Some((node, peers)) if node == peers.own_node() => [None, None],
+            Some((node, peers)) if pays && peers.is_connected(node) => [scanner, holder],
+            _ => [holder, None],
         }
     }
 
@@ -233,48 +268,54 @@ impl Job {
         (self.slice_bytes * factor / self.spread.source.row_bytes.max(1)).max(PAGE_ROWS)
     }
 
-    /// Runs the part of a slice that lies in its first shard, at that shard's lease holder if it can.
-    async fn run(&self, mut slice: Slice) -> Outcome {
+    /// Runs a slice of the first shard of a span, at that shard's scanner if it can.
+    async fn run(&self, mut next: Next) -> Outcome {
         let (source, counts) = (&self.spread.source, &self.spread.counts);
         let view = &source.context.view;
-        let location = view.shards.locate(&slice.span, view.at);
-        let end = std::mem::replace(&mut slice.span.end, location.end);
-        let holder = location.holder.filter(|node| !counts.has_failed(*node));
-        let answered = match holder.filter(|_| !view.has_own_writes(&slice.span)) {
-            Some(node) => self.ask(node, &slice).await,
-            None => None,
-        };
+        let location = view.shards.locate(&next.span, view.at);
+        let end = std::mem::replace(&mut next.span.end, location.end);
+        let mut answered = None;
+        for node in self.nodes(&next.span.start, location.holder) {
+            if let Some(node) = node
+                && answered.is_none()
+                && !counts.has_failed(node)
+                && !view.has_own_writes(&next.span)
+            {
+                let (slice, tail) = self.order(&next);
+                answered = self.ask(node, &slice, tail).await;
+            }
+        }
         let output = match answered {
             Some(output) => output,
             None => {
                 let (instance, context) = (&source.instance, &source.context);
+                let slice = self.slice(&next, self.slice_bytes);
                 let output = slice.run(instance, context, &source.data, &self.fragment);
                 let output = output.await?;
                 counts.add(None, Some(&output), 0);
                 output
             }
         };
-        let start = output.resume.clone().unwrap_or(slice.span.end);
-        assert!(start > slice.span.start, "a slice makes progress");
-        // As many rows as would have filled this output.
-        let rows =
-            output.read_rows.max(1).saturating_mul(self.slice_bytes) / output.memory.size().max(1);
-        let next = (start < end).then(|| Slice {
+        let start = output.resume.clone().unwrap_or(next.span.end);
+        assert!(start > next.span.start, "a slice makes progress");
+        let bytes = output.joined_bytes.unwrap_or(output.memory.size());
+        let next = (start < end).then(|| Next {
             span: Span { start, end },
-            rows: rows.min(self.rows_of(MAX_READ_FACTOR)),
-            bytes: self.slice_bytes,
+            read_rows: next.read_rows + output.read_rows,
+            bytes_per_row: Some(bytes.max(1) as f64 / output.read_rows.max(1) as f64),
         });
         Ok((output, next))
     }
 
     /// `None`: the node has not run the slice, or its answer is lost.
-    async fn ask(&self, node: StoreId, slice: &Slice) -> Option<Output> {
+    async fn ask(&self, node: StoreId, slice: &Slice, tail: Option<&Tail>) -> Option<Output> {
         let source = &self.spread.source;
         let peers = source.instance.peers.get()?;
         let encode = || wire::encode_fragment(&source.context, &source.data.table, &self.fragment);
         let fragment = self.encoded.get_or_init(encode).as_ref()?;
         let id = source.instance.env.rng.next_u64();
-        let request = wire::encode_request(id, slice, fragment);
+        let steps = tail.and_then(|tail| tail.encoded(&source.instance.registry));
+        let request = wire::encode_request(id, slice, fragment, steps.unwrap_or_default());
         let request_bytes = request.len();
         let mut call = Call {
             peers: &**peers,
@@ -290,6 +331,9 @@ impl Job {
         let answer = answer.unwrap_or_default();
         let memory = MemoryConsumer::new("a slice").register(self.task.memory_pool());
         let output = wire::decode_answer(&answer, memory);
+        if let Some((tail, output)) = tail.zip(output.as_ref()) {
+            tail.note(output);
+        }
         let bytes = request_bytes + answer.len();
         self.spread.counts.add(Some(node), output.as_ref(), bytes);
         output

@@ -1,7 +1,7 @@
 //! Whether a scan is spread over the nodes, and in which spans.
 //!
 //! The setting `phantom.spread` decides: `off`, `always` (any scan, also on one node: for tests), or `auto`. With `auto`, a node
-//! that holds all shards of a scan learns so from its map, and a table that is known to be small costs no exchange either.
+//! that is alone or holds the only shard of a scan learns so from its map, and a table that is known to be small costs no exchange either.
 
 use super::exec::{Source, SpreadExec};
 use crate::arrow_bridge::scalar_value;
@@ -24,6 +24,8 @@ use types::{Datum, SqlType};
 const MIN_ROWS: usize = PAGE_ROWS;
 /// The same where the gateway has read leases, and so may have the columns in its cache: some milliseconds of work.
 const MIN_NEAR_ROWS: usize = 32 * PAGE_ROWS;
+/// From so many rows on, all replicas share the scans of a table. For fewer their questions to lease holders would not pay.
+const MIN_SHARED_ROWS: usize = 16 * PAGE_ROWS;
 /// Each shard takes a slice. Where so many of them fill one page, the gateway reads that page for far less.
 const MAX_SHARDS_PER_PAGE: usize = 128;
 
@@ -52,7 +54,10 @@ pub(crate) async fn place(data: &TableData, read: &Read<'_>) -> Result<Placement
     }
     let shards = by_shard(view, read.spans);
     let is_elsewhere = shards.iter().any(|(_, it)| it.holder.is_some());
-    if !is_forced && (!is_elsewhere || instance.peers.get().is_none()) {
+    let has_helpers = instance.peers.get().is_some_and(|peers| {
+        is_elsewhere || shards.len() > read.spans.len() && !peers.other_nodes().is_empty()
+    });
+    if !is_forced && !has_helpers {
         return gateway;
     }
     let sparse_rows = shards.len() * PAGE_ROWS / MAX_SHARDS_PER_PAGE;
@@ -65,6 +70,14 @@ pub(crate) async fn place(data: &TableData, read: &Read<'_>) -> Result<Placement
     let known = statistics.measured(&data.table, context).await;
     let table_rows = known.as_ref().map(|known| known.rows as usize);
     if table_rows.is_some_and(|rows| rows < least_rows) {
+        return gateway;
+    }
+    let shared = data
+        .rows_span()
+        .filter(|_| is_forced || table_rows >= Some(MIN_SHARED_ROWS));
+    let scanners = shared.map_or_else(Vec::new, |rows| view.shards.scanners(&rows));
+    let own = instance.peers.get().map(|peers| peers.own_node());
+    if !is_forced && !is_elsewhere && scanners.iter().all(|(_, it)| it.is_none() || *it == own) {
         return gateway;
     }
     let probes = read.spans.iter().cloned();
@@ -99,6 +112,8 @@ pub(crate) async fn place(data: &TableData, read: &Read<'_>) -> Result<Placement
         spans: spans.into_iter().map(|(span, _)| span).collect(),
         rows,
         row_bytes: probes.iter().map(|it| it.row_bytes).max().unwrap_or(0),
+        scanners,
+        is_held_here: !is_elsewhere,
         keeps_order: partitions == 1,
         context: context.clone(),
         instance,

@@ -29,7 +29,7 @@ use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
 use std::sync::Arc;
 
 /// The first rows of an order are picked by the nodes if they are at most so many: few slices have more.
-const MAX_PICKED_ROWS: usize = 4 * PAGE_ROWS;
+pub(super) const MAX_PICKED_ROWS: usize = 4 * PAGE_ROWS;
 
 /// See the module.
 #[derive(Debug)]
@@ -99,7 +99,7 @@ fn push(node: &Plan, spread: &SpreadExec) -> Result<Option<Plan>> {
 }
 
 /// One half of an aggregate that was planned as a whole.
-fn phase(whole: &AggregateExec, mode: AggregateMode, input: Plan) -> Result<Plan> {
+pub(super) fn phase(whole: &AggregateExec, mode: AggregateMode, input: Plan) -> Result<Plan> {
     let groups = match mode {
         AggregateMode::Partial => whole.group_expr().clone(),
         _ => whole.group_expr().as_final(),

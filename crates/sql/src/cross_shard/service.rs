@@ -110,6 +110,7 @@ impl Instance {
             settings,
             table,
             fragment,
+            tail,
         }) = wire::decode_request(&request)
         else {
             tracing::debug!("a request for a slice is not understood");
@@ -119,7 +120,11 @@ impl Instance {
         let data = TableData::new(Arc::new(table));
         let output = slice.run(&self, &context, &data, &fragment).await;
         let output = output.inspect_err(|error| tracing::debug!(%error, "a slice has failed"));
-        wire::encode_answer(&output.ok()?)
+        let mut output = output.ok()?;
+        if let Some(tail) = tail {
+            output.join(&self, &context, &tail).await;
+        }
+        wire::encode_answer(&output)
     }
 
     fn slice_context(&self, settings: Settings, cancel: CancelToken) -> StatementContext {

@@ -4,19 +4,24 @@
 //! table and give what they hold, so the output is whole for the keys before [`Output::resume`].
 
 use super::Plan;
-use super::fragment::Fragment;
+use super::fragment::{Fragment, Step};
+use super::join::{MAX_ROW_BYTES, source_of};
 use crate::context::StatementContext;
 use crate::instance::Instance;
 use crate::query::TableData;
 use crate::query::bounded::Bounded;
+use crate::query::pauses::Pauses;
 use crate::query::provider::Read;
 use crate::query::statement::Statement;
-use datafusion::arrow::array::RecordBatch;
+use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
+use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::Result;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use futures::StreamExt;
+use futures::future::{Either, select};
 use parking_lot::Mutex;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use txn::kv::{Key, Span};
@@ -24,6 +29,8 @@ use types::env::Clock;
 
 /// A slice reads no further page after this time. So much work is lost with an answer, or done for a gateway that is gone.
 const SLICE_TIME: Duration = Duration::from_millis(500);
+/// A tail is given up after this time. Its joins multiply rows, which no quota foresees.
+const TAIL_TIME: Duration = Duration::from_secs(2);
 
 /// What a slice is asked for.
 #[derive(Clone)]
@@ -42,6 +49,8 @@ pub(super) struct Output {
     pub resume: Option<Key>,
     pub read_rows: usize,
     pub nanos: u64,
+    /// The batches are what the tail has made of rows of so many bytes.
+    pub joined_bytes: Option<usize>,
     /// Counts the batches. It is never refused: the quota bounds them.
     pub memory: MemoryReservation,
 }
@@ -102,6 +111,11 @@ impl Slice {
         });
         let task = instance.runtime.task_context(context);
         let options = task.session_config().options();
+        instance
+            .runtime
+            .columns()
+            .renew(&data.table, &self.span, &context.view)
+            .await;
         let read = Read {
             context,
             cache: Statement::columns(options),
@@ -136,9 +150,84 @@ impl Slice {
             resume: spent.resume.take(),
             read_rows: spent.rows,
             nanos: clock.monotonic_nanos() - began_nanos,
+            joined_bytes: None,
             memory,
         })
     }
+}
+
+impl Output {
+    /// Puts what a tail makes of the batches in their place, if that is clearly less. If the tail fails, they stay, too:
+    /// the gateway then meets the error itself.
+    pub async fn join(
+        &mut self,
+        instance: &Instance,
+        context: &Arc<StatementContext>,
+        tail: &[Step],
+    ) {
+        let clock = &instance.env.clock;
+        let began_nanos = clock.monotonic_nanos();
+        let joined = match select(
+            pin!(self.joined(instance, context, tail)),
+            clock.sleep(TAIL_TIME),
+        )
+        .await
+        {
+            Either::Left((joined, _)) => joined,
+            Either::Right(_) => Ok(None),
+        };
+        match joined {
+            Ok(Some(batches)) => {
+                (self.batches, self.joined_bytes) = (batches, Some(self.memory.size()))
+            }
+            Ok(None) => {}
+            Err(error) => tracing::debug!(%error, "the tail of a slice has failed"),
+        }
+        self.nanos += clock.monotonic_nanos() - began_nanos;
+    }
+
+    pub fn rows(&self) -> usize {
+        self.batches.iter().map(RecordBatch::num_rows).sum()
+    }
+
+    async fn joined(
+        &self,
+        instance: &Instance,
+        context: &Arc<StatementContext>,
+        tail: &[Step],
+    ) -> Result<Option<Vec<RecordBatch>>> {
+        if self.batches.is_empty() || self.memory.size() > self.rows() * MAX_ROW_BYTES {
+            return Ok(None);
+        }
+        let task = instance.runtime.task_context(context);
+        let options = task.session_config().options();
+        let mut plan = source_of(self.batches.clone())?;
+        for step in tail {
+            plan = step.above(plan, &instance.registry, options)?;
+        }
+        let plan = Bounded.optimize(Pauses.optimize(plan, options)?, options)?;
+        let mut stream = plan.execute(0, task.clone())?;
+        let (mut batches, memory) = (Vec::new(), self.memory.new_empty());
+        while let Some(batch) = stream.next().await.transpose()? {
+            // Rows without columns count, too.
+            memory.try_grow(batch_bytes(&batch).max(batch.num_rows()))?;
+            if memory.size() > self.memory.size() / 4 * 3 {
+                return Ok(None);
+            }
+            batches.push(batch);
+        }
+        Ok(Some(batches))
+    }
+}
+
+/// With the fields that the plan has promised, not those that a node has made again.
+pub(super) fn with_schema(batch: &RecordBatch, schema: SchemaRef) -> Result<RecordBatch> {
+    let rows = RecordBatchOptions::new().with_row_count(Some(batch.num_rows()));
+    Ok(RecordBatch::try_new_with_options(
+        schema,
+        batch.columns().to_vec(),
+        &rows,
+    )?)
 }
 
 /// What a batch's own rows take, also where it shares its buffers with others.

@@ -1,13 +1,14 @@
 //! The bytes of calls for slices.
 //!
 //! ```text
-//! request:  RUN_SLICE │ id (8 bytes) │ `Order`, `Settings`, the table, the fragment: JSON, one after the other
+//! request:  RUN_SLICE │ id (8 bytes) │ `Order`, `Settings`, the table, the fragment, perhaps a tail: JSON, one after the other
 //! answer:   length of the JSON (4 bytes) │ `Summary`: JSON │ the batches: an Arrow IPC stream with LZ4, unless there are none
 //! cancel:   CANCEL_SLICE │ id
 //! ```
 //! An empty answer says that the node did not run the slice to its end. A node of another version answers so, too.
+//! One that cannot read a tail answers as if there were none.
 
-use super::fragment::Fragment;
+use super::fragment::{Fragment, Step};
 use super::slice::{Output, Slice, batch_bytes};
 use crate::catalog::descriptor::Table;
 use crate::context::StatementContext;
@@ -30,10 +31,15 @@ use types::text::{DateStyle, IntervalStyle, Style};
 
 /// The longest request or answer. A slice with a longer one is read by the gateway.
 const MAX_BODY_BYTES: usize = 24 << 20;
+/// With these a request still fits into a message.
+const MAX_TAIL_BYTES: usize = 4 << 20;
 /// Nodes run slices for gateways of their own version only: functions and the states of aggregates may change.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// A column with its field, such as a constant. In JSON it is an Arrow IPC stream in Base64.
+/// In JSON they are an Arrow IPC stream in Base64.
+pub(super) struct Rows(pub RecordBatch);
+
+/// A column with its field, such as a constant. It travels as [`Rows`].
 pub(super) struct Values {
     pub field: FieldRef,
     pub array: ArrayRef,
@@ -58,6 +64,7 @@ pub(super) struct Request {
     pub settings: Settings,
     pub table: Table,
     pub fragment: Fragment,
+    pub tail: Option<Vec<Step>>,
 }
 
 /// A [`Slice`].
@@ -75,6 +82,7 @@ struct Summary {
     resume: Option<Vec<u8>>,
     read_rows: usize,
     nanos: u64,
+    joined_bytes: Option<usize>,
 }
 
 /// What all requests for a fragment end with; `None`: it cannot be sent.
@@ -97,8 +105,15 @@ pub(super) fn encode_fragment(
     (bytes.len() <= MAX_BODY_BYTES).then_some(bytes)
 }
 
-/// `fragment`: of [`encode_fragment`].
-pub(super) fn encode_request(id: u64, slice: &Slice, fragment: &[u8]) -> Bytes {
+/// `None`: it cannot be sent.
+pub(super) fn encode_tail(steps: &[Step]) -> Option<Vec<u8>> {
+    serde_json::to_vec(steps)
+        .ok()
+        .filter(|bytes| bytes.len() <= MAX_TAIL_BYTES)
+}
+
+/// `fragment`: of [`encode_fragment`]. `tail`: of [`encode_tail`], or empty.
+pub(super) fn encode_request(id: u64, slice: &Slice, fragment: &[u8], tail: &[u8]) -> Bytes {
     let order = Order {
         start: slice.span.start.to_vec(),
         end: slice.span.end.to_vec(),
@@ -106,7 +121,7 @@ pub(super) fn encode_request(id: u64, slice: &Slice, fragment: &[u8]) -> Bytes {
         bytes: slice.bytes,
     };
     let order = serde_json::to_vec(&order).expect("an order is plain data");
-    [&[RUN_SLICE], &id.to_be_bytes()[..], &order, fragment]
+    [&[RUN_SLICE], &id.to_be_bytes()[..], &order, fragment, tail]
         .concat()
         .into()
 }
@@ -128,6 +143,7 @@ pub(super) fn decode_request(bytes: &[u8]) -> Option<Request> {
         settings: settings.filter(|settings| settings.version == VERSION)?,
         table: Table::deserialize(&mut json).ok()?,
         fragment: Fragment::deserialize(&mut json).ok()?,
+        tail: Vec::deserialize(&mut json).ok(),
     })
 }
 
@@ -137,6 +153,7 @@ pub(super) fn encode_answer(output: &Output) -> Option<Bytes> {
         resume: output.resume.as_ref().map(|key| key.to_vec()),
         read_rows: output.read_rows,
         nanos: output.nanos,
+        joined_bytes: output.joined_bytes,
     };
     let summary = serde_json::to_vec(&summary).ok()?;
     let mut bytes = [&(summary.len() as u32).to_be_bytes()[..], &summary].concat();
@@ -156,6 +173,7 @@ pub(super) fn decode_answer(bytes: &[u8], memory: MemoryReservation) -> Option<O
         resume: summary.resume.map(Bytes::from),
         read_rows: summary.read_rows,
         nanos: summary.nanos,
+        joined_bytes: summary.joined_bytes,
         memory,
     })
 }
@@ -188,25 +206,40 @@ impl Values {
     }
 }
 
+impl Serialize for Rows {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut bytes = Vec::new();
+        write_batches(std::slice::from_ref(&self.0), &mut bytes).map_err(ser::Error::custom)?;
+        serializer.serialize_str(&STANDARD.encode(bytes))
+    }
+}
+
+impl<'de> Deserialize<'de> for Rows {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let bytes = STANDARD.decode(<&str>::deserialize(deserializer)?);
+        let batches = read_batches(&bytes.map_err(de::Error::custom)?);
+        match &batches.map_err(de::Error::custom)?[..] {
+            [batch] => Ok(Rows(batch.clone())),
+            _ => Err(de::Error::custom("not one batch")),
+        }
+    }
+}
+
 impl Serialize for Values {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let schema = Arc::new(Schema::new([self.field.clone()]));
-        let mut bytes = Vec::new();
-        RecordBatch::try_new(schema, vec![self.array.clone()])
-            .and_then(|batch| write_batches(&[batch], &mut bytes))
-            .map_err(ser::Error::custom)?;
-        serializer.serialize_str(&STANDARD.encode(bytes))
+        let batch = RecordBatch::try_new(schema, vec![self.array.clone()]);
+        Rows(batch.map_err(ser::Error::custom)?).serialize(serializer)
     }
 }
 
 impl<'de> Deserialize<'de> for Values {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let bytes = STANDARD.decode(<&str>::deserialize(deserializer)?);
-        let batches = read_batches(&bytes.map_err(de::Error::custom)?);
-        match &batches.map_err(de::Error::custom)?[..] {
-            [batch] if batch.num_columns() == 1 => Ok(Values {
+        let Rows(batch) = Rows::deserialize(deserializer)?;
+        match batch.columns() {
+            [array] => Ok(Values {
                 field: batch.schema().fields()[0].clone(),
-                array: batch.column(0).clone(),
+                array: array.clone(),
             }),
             _ => Err(de::Error::custom("not one column")),
         }

@@ -8,6 +8,7 @@
 //! **When a portion may be used.** It was read at C, a statement reads at R. If no commit between the
 //! two wrote into its span ([`txn::kv::Shards::changes`]), its rows at R are its rows at C. Then it counts as
 //! read at R too. Otherwise it is read again, alone: a write costs the next scan one page, not the table.
+//! Only a lease holder knows of commits; a slice at another node asks it first (`ColumnCache::renew`).
 //! A transaction's own writes are not in the store: spans that have some are read past this cache.
 //! What columns *mean* (type, value for rows older than the column) is compared too, because a
 //! definition can change without a row being rewritten. A table that is rewritten gets new keys, and
@@ -88,7 +89,9 @@ struct Usage {
 #[derive(Debug)]
 struct Portion {
     span: Span,
-    /// The newest timestamp for which the rows are known to be these.
+    /// The rows are known to be these from this timestamp
+    since: Timestamp,
+    /// up to this one.
     at: Timestamp,
     rows: usize,
     columns: BTreeMap<usize, Column>,
@@ -200,6 +203,34 @@ impl ColumnCache {
     fn limit(&self) -> usize {
         let lent = self.lent_bytes.load(Ordering::Relaxed);
         self.limit_bytes.min(self.shared_bytes.saturating_sub(lent))
+    }
+
+    /// Asks the lease holder of a span within one shard what was written there. The other portions count as read at `view`.
+    pub(crate) async fn renew(&self, table: &Table, span: &Span, view: &ReadView) {
+        let oldest = self
+            .state
+            .lock()
+            .within(table, span)
+            .iter()
+            .map(|it| it.at)
+            .min();
+        if oldest >= Some(view.at) {
+            return;
+        }
+        // Also without portions: from now on the lease holder remembers what changes.
+        let after = oldest.unwrap_or(view.at);
+        let Changes::Keys(keys) = view.shards.ask_changes(span, after, view.at).await else {
+            return;
+        };
+        let mut state = self.state.lock();
+        let portions = state.within(table, span);
+        let changed = parted(portions, &keys, view.at);
+        for (portion, changed) in portions.iter_mut().zip(changed) {
+            // An older one has come meanwhile, and the answer does not reach back to it.
+            if !changed && portion.at >= after {
+                portion.at = portion.at.max(view.at);
+            }
+        }
     }
 
     /// Where the columns at these positions are for `view`, over a span of the table's rows. Statistics take time for each
@@ -336,6 +367,7 @@ impl ColumnCache {
         }
         let portion = Portion {
             span: page.span,
+            since: view.at,
             at: view.at,
             rows: page.rows,
             columns,
@@ -442,17 +474,17 @@ impl CachedTable {
         }
         let bytes = before.bytes() + empty.bytes();
         before.span.end = empty.span.end.clone();
+        before.since = before.since.max(empty.since);
         let left = before.bytes();
         self.portions.remove(place + 1);
         bytes - left
     }
 
-    /// For each of these portions whether a commit lies between it and `view`. `None`: not known.
+    /// For each of these portions whether a commit may lie between it and `view`. `None`: that is known of none.
     fn changed(&self, range: Range<usize>, view: &ReadView) -> Option<Vec<bool>> {
         let portions = &self.portions[range];
-        let mut changed = vec![false; portions.len()];
         let (Some(first), Some(last)) = (portions.first(), portions.last()) else {
-            return Some(changed);
+            return Some(Vec::new());
         };
         // Whole portions, also where the scan wants a part of them.
         let span = Span {
@@ -463,21 +495,15 @@ impl CachedTable {
         let after = times.clone().fold(view.at, Timestamp::min);
         let upto = times.fold(view.at, Timestamp::max);
         if after == upto {
-            return Some(changed);
+            return Some(vec![false; portions.len()]);
         }
         let Changes::Keys(keys) = view.shards.changes(&span, after, upto) else {
-            return None;
+            let doubted = portions
+                .iter()
+                .map(|it| !(it.since..=it.at).contains(&view.at));
+            return Some(Vec::from_iter(doubted)).filter(|all| all.contains(&false));
         };
-        for (commit, key) in keys {
-            let place = portions.partition_point(|p| p.span.end <= key);
-            if let Some(portion) = portions.get(place)
-                && portion.span.start <= key
-                && portion.is_parted(commit, view.at)
-            {
-                changed[place] = true;
-            }
-        }
-        Some(changed)
+        Some(parted(portions, &keys, view.at))
     }
 
     /// Columns that no scan has asked for yet. Whoever reads a table for a second set of columns will
@@ -498,6 +524,16 @@ impl CachedTable {
 }
 
 impl State {
+    /// The portions that have no key outside of a span.
+    fn within(&mut self, table: &Table, span: &Span) -> &mut [Portion] {
+        let Some(CachedTable { portions, .. }) = self.tables.get_mut(&table.data_id) else {
+            return &mut [];
+        };
+        let from = portions.partition_point(|p| p.span.start < span.start);
+        let to = portions.partition_point(|p| p.span.end <= span.end);
+        &mut portions[from..to.max(from)]
+    }
+
     fn forget(&mut self, table: u32) {
         if let Some(cached) = self.tables.remove(&table) {
             let freed: usize = cached.portions.iter().map(Portion::bytes).sum();
@@ -533,6 +569,7 @@ impl State {
             // The same rows, so the columns that are here stay.
             let old = &mut cached.portions[range.start];
             if old.rows == portion.rows {
+                portion.since = portion.since.min(old.since);
                 portion.at = portion.at.max(old.at);
                 for (position, column) in std::mem::take(&mut old.columns) {
                     self.bytes -= column.bytes;
@@ -604,6 +641,21 @@ impl State {
             }
         }
     }
+}
+
+/// For each portion whether one of these writes lies between it and a read at `at`.
+fn parted(portions: &[Portion], writes: &[(Timestamp, Key)], at: Timestamp) -> Vec<bool> {
+    let mut parted = vec![false; portions.len()];
+    for (commit, key) in writes {
+        let place = portions.partition_point(|p| p.span.end <= *key);
+        if let Some(portion) = portions.get(place)
+            && portion.span.start <= *key
+            && portion.is_parted(*commit, at)
+        {
+            parted[place] = true;
+        }
+    }
+    parted
 }
 
 /// The span of a page that was read from the start of `span`, and ended before `resume` if at all.

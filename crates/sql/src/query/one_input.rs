@@ -9,7 +9,7 @@ use std::fmt;
 use std::sync::Arc;
 
 /// What such a step does.
-pub(super) trait Passing: Clone + fmt::Debug + Send + Sync + 'static {
+pub(crate) trait Passing: Clone + fmt::Debug + Send + Sync + 'static {
     const NAME: &'static str;
     /// The rows of a partition come in the order in which the input gives them.
     const KEEPS_ORDER: bool = false;
@@ -31,7 +31,7 @@ pub(super) trait Passing: Clone + fmt::Debug + Send + Sync + 'static {
 
 /// The step.
 #[derive(Debug)]
-pub(super) struct OneInput<P> {
+pub(crate) struct OneInput<P> {
     input: Arc<dyn ExecutionPlan>,
     properties: Arc<PlanProperties>,
     does: P,

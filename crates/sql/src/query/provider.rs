@@ -141,6 +141,15 @@ impl TableData {
         self.codec.as_ref().map_err(|e| external(e.clone()))
     }
 
+    /// The keys of all rows, without those of indexes.
+    pub(crate) fn rows_span(&self) -> Option<Span> {
+        let buckets = spans_of(self.codec.as_ref().ok()?, &[]);
+        Some(Span {
+            start: buckets.first()?.start.clone(),
+            end: buckets.last()?.end.clone(),
+        })
+    }
+
     /// The position in the stored row of the column at this place of the schema; `None` for [`ROW_KEY`].
     pub(crate) fn position(&self, place: usize) -> Option<usize> {
         self.positions.get(place).copied()
@@ -170,6 +179,9 @@ impl TableData {
         if read.quota.is_some() {
             assert!(spans.len() == 1 && read.partitions == 1, "not a slice");
             parts = parts.into_iter().map(|it| it.within(&spans[0])).collect();
+            if !parts.iter().all(|it| matches!(it, Found::Memory { .. })) {
+                view.shards.catch_up_to_scan(&spans[0].start, view.at).await;
+            }
         }
         let plan = SegmentPlan {
             view,

@@ -87,10 +87,14 @@ impl Geography {
         self.is_spread.load(Ordering::Relaxed)
     }
 
+    pub(super) fn is_far(&self, store: StoreId) -> bool {
+        self.far.load().contains(&store)
+    }
+
     /// The shard's lease holder, if that is in another region.
     fn far_holder(&self, route: &Route<'_>) -> Option<StoreId> {
         let holder = route.holder.filter(|_| self.is_spread())?;
-        self.far.load().contains(&holder).then_some(holder)
+        self.is_far(holder).then_some(holder)
     }
 
     pub(super) fn set_global(&self, table: &Span, is_global: bool) {

@@ -7,7 +7,8 @@ use super::wire::{
 };
 use crate::history::{HistoryPage, HistoryRequest};
 use crate::kv::{
-    CommitRequest, Committed, Key, LockMode, ScanPage, ScanRequest, Span, TxnId, Value, WaitPolicy,
+    Changes, CommitRequest, Committed, Key, LockMode, ScanPage, ScanRequest, Span, TxnId, Value,
+    WaitPolicy,
 };
 use crate::lock_table::Queue;
 use crate::near::{Announcement, Closing, FollowRequest, NearRequest};
@@ -304,6 +305,26 @@ impl ShardServer for RemoteShards {
         };
         self.ask(&request, |response| match response {
             Response::Flag(flag) => Some(flag),
+            _ => None,
+        })
+    }
+
+    fn ask_changes(
+        &self,
+        shard: ShardId,
+        span: &Span,
+        after: Timestamp,
+        upto: Timestamp,
+    ) -> Answer<Changes> {
+        let span = span.clone();
+        let request = Request::Changes {
+            shard,
+            span,
+            after,
+            upto,
+        };
+        self.ask(&request, |response| match response {
+            Response::Changes(changes) => Some(changes),
             _ => None,
         })
     }

@@ -239,6 +239,15 @@ impl Service {
                 shards.is_unchanged(shard, &span, after, upto),
                 Response::Flag,
             ),
+            Request::Changes {
+                shard,
+                span,
+                after,
+                upto,
+            } => respond(
+                shards.ask_changes(shard, &span, after, upto),
+                Response::Changes,
+            ),
             Request::History { shard, request } => {
                 respond(shards.history(shard, request), Response::History)
             }

@@ -32,6 +32,7 @@ use futures::{TryStreamExt, stream};
 use std::sync::Arc;
 use widths::Widths;
 pub(super) use widths::mean_row_bytes;
+pub(crate) use widths::row_bytes;
 
 type Plan = Arc<dyn ExecutionPlan>;
 

@@ -20,7 +20,7 @@ const SLOT_BYTES: usize = 16;
 const TEXT_BYTES: usize = 32;
 
 /// What each row takes, whatever else shares the batch's buffers.
-pub(super) fn row_bytes(batch: &RecordBatch) -> Vec<usize> {
+pub(crate) fn row_bytes(batch: &RecordBatch) -> Vec<usize> {
     let mut bytes = vec![0; batch.num_rows()];
     for column in batch.columns() {
         add_values(column, &mut bytes);

@@ -4,7 +4,7 @@ use super::failure::{failure, put_failure};
 use super::fields::*;
 use super::{history, near};
 use crate::history::HistoryPage;
-use crate::kv::{Committed, Key, Opened, ScanPage, Value, Version};
+use crate::kv::{Changes, Committed, Key, Opened, ScanPage, Value, Version};
 use crate::lock_table::{Queue, Ticket, Waiting};
 use crate::near::Closing;
 use crate::shard_server::{Failure, Fate, Granted, LockedRows, OpenAnswer};
@@ -29,12 +29,15 @@ const HISTORY: u8 = 12;
 const CLOSING: u8 = 13;
 const HOLDS: u8 = 14;
 const FLAG: u8 = 15;
+const CHANGES: u8 = 16;
 
 /// Bytes that a row of a page takes at least: two lengths and a timestamp.
 const LEAST_ROW: usize = 10;
 /// Those of a queue: a length and two counts; and of a waiter: transaction, mode, ticket.
 const LEAST_QUEUE: usize = 3;
 const LEAST_WAITER: usize = 18;
+/// Those of a change: a timestamp and a length.
+const LEAST_CHANGE: usize = 9;
 
 /// What every answer says of the answering store: see [`crate::node_clock::NodeClock`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +53,7 @@ pub enum Response {
     Newest(Option<Timestamp>),
     Page(ScanPage),
     History(HistoryPage),
+    Changes(Changes),
     Closing(Closing),
     Granted(Granted),
     Fate(Fate),
@@ -136,6 +140,15 @@ fn put_response(out: &mut Vec<u8>, response: &Response) {
             out.push(HISTORY);
             history::put_page(out, page);
         }
+        Response::Changes(Changes::Unknown) => out.extend([CHANGES, 0]),
+        Response::Changes(Changes::Keys(keys)) => {
+            out.extend([CHANGES, 1]);
+            put_varint(out, keys.len() as u64);
+            for (at, key) in keys {
+                put_timestamp(out, *at);
+                put_bytes(out, key);
+            }
+        }
         Response::Closing(closing) => {
             out.push(CLOSING);
             near::put_closing(out, closing);
@@ -198,6 +211,12 @@ fn response(reader: &mut Reader) -> Option<Response> {
         NEWEST => Response::Newest(option(reader, timestamp)?),
         PAGE => Response::Page(page(reader)?),
         HISTORY => Response::History(history::page(reader)?),
+        CHANGES => Response::Changes(match flag(reader)? {
+            true => Changes::Keys(list(reader, LEAST_CHANGE, |reader| {
+                Some((timestamp(reader)?, reader.bytes()?))
+            })?),
+            false => Changes::Unknown,
+        }),
         CLOSING => Response::Closing(near::closing(reader)?),
         GRANTED => Response::Granted(Granted {
             granted: flag(reader)?,

@@ -42,6 +42,7 @@ const CONFIRM: u8 = 0x36;
 const COMMIT: u8 = 0x37;
 const ROLL_CALL: u8 = 0x38;
 const HISTORY: u8 = 0x39;
+const CHANGES: u8 = 0x3a;
 const STAGE: u8 = 0x2e;
 const COMMIT_STAGED: u8 = 0x2d;
 const OPEN: u8 = 0x3b;
@@ -111,6 +112,13 @@ pub enum Request {
     },
     /// As [`Request::IsUnwritten`].
     IsUnchanged {
+        shard: ShardId,
+        span: Span,
+        after: Timestamp,
+        upto: Timestamp,
+    },
+    /// A node that does not know it refuses, which counts as unknown.
+    Changes {
         shard: ShardId,
         span: Span,
         after: Timestamp,
@@ -218,6 +226,7 @@ impl Request {
             Request::Announce(_) => ("shard.announce", None),
             Request::Get { shard, .. } => ("shard.get", Some(*shard)),
             Request::NewestVersion { shard, .. } => ("shard.newest_version", Some(*shard)),
+            Request::Changes { shard, .. } => ("shard.changes", Some(*shard)),
             Request::IsUnchanged { shard, .. } => ("shard.is_unchanged", Some(*shard)),
             Request::IsUnwritten { shard, .. } => ("shard.is_unwritten", Some(*shard)),
             Request::Scan { shard, .. } => ("shard.scan", Some(*shard)),

@@ -3,8 +3,8 @@
 use super::*;
 use crate::history::{HistoryPage, HistoryRequest, KeyChange};
 use crate::kv::{
-    CommitRequest, Committed, LockMode, Opened, Participants, ScanPage, ScanRequest, Span, TxnId,
-    Version,
+    Changes, CommitRequest, Committed, LockMode, Opened, Participants, ScanPage, ScanRequest, Span,
+    TxnId, Version,
 };
 use crate::lock_table::{Queue, Ticket, Waiting};
 use crate::near::{Announcement, Closing, FollowRequest, GlobalRead, NearRequest};
@@ -131,6 +131,14 @@ fn request() -> impl Strategy<Value = Request> {
         }),
         (shard(), bytes()).prop_map(|(shard, key)| Request::NewestVersion { shard, key }),
         (shard(), span()).prop_map(|(shard, span)| Request::IsUnwritten { shard, span }),
+        (shard(), span(), timestamp(), timestamp()).prop_map(|(shard, span, after, upto)| {
+            Request::Changes {
+                shard,
+                span,
+                after,
+                upto,
+            }
+        }),
         (shard(), span(), timestamp(), timestamp()).prop_map(|(shard, span, after, upto)| {
             Request::IsUnchanged {
                 shard,
@@ -425,6 +433,8 @@ fn response() -> impl Strategy<Value = Response> {
             .prop_map(|(at, catalog_before)| Response::Committed(Committed { at, catalog_before })),
         Just(()).prop_map(|()| Response::Done),
         any::<bool>().prop_map(Response::Flag),
+        option::of(vec((timestamp(), bytes()), 0..3))
+            .prop_map(|keys| Response::Changes(keys.map_or(Changes::Unknown, Changes::Keys))),
         opened().prop_map(Response::Opened),
         (option::of(lease()), vec(version(), 0..3))
             .prop_map(|(lease, rows)| Response::LockedRows(LockedRows { lease, rows })),

@@ -4,8 +4,8 @@ use super::arguments::{
     commit, named, open, patience, put_commit, put_named, put_open, put_patience, put_scan, scan,
 };
 use super::{
-    ADVANCE, ANNOUNCE, COMMIT, COMMIT_STAGED, CONFIRM, DECIDE, FOLLOW, GET, HISTORY, HOLD, INHERIT,
-    INQUIRE, IS_UNCHANGED, IS_UNWRITTEN, LOCK, LOCK_FRESH, LOCK_ROWS, NEAR_TIMESTAMP,
+    ADVANCE, ANNOUNCE, CHANGES, COMMIT, COMMIT_STAGED, CONFIRM, DECIDE, FOLLOW, GET, HISTORY, HOLD,
+    INHERIT, INQUIRE, IS_UNCHANGED, IS_UNWRITTEN, LOCK, LOCK_FRESH, LOCK_ROWS, NEAR_TIMESTAMP,
     NEWEST_VERSION, OPEN, READ_TIMESTAMP, RECALL, ROLL_CALL, Request, SCAN, STAGE, WAITS,
 };
 use crate::kv::{Key, Staged, TxnId, Value};
@@ -46,6 +46,7 @@ fn kind(request: &Request) -> u8 {
         Request::NewestVersion { .. } => NEWEST_VERSION,
         Request::IsUnwritten { .. } => IS_UNWRITTEN,
         Request::IsUnchanged { .. } => IS_UNCHANGED,
+        Request::Changes { .. } => CHANGES,
         Request::Scan { .. } => SCAN,
         Request::History { .. } => HISTORY,
         Request::Lock { .. } => LOCK,
@@ -113,7 +114,13 @@ fn put_request(out: &mut Vec<u8>, request: &Request) {
             put_varint(out, shard.0);
             put_span(out, span);
         }
-        Request::IsUnchanged {
+        Request::Changes {
+            shard,
+            span,
+            after,
+            upto,
+        }
+        | Request::IsUnchanged {
             shard,
             span,
             after,
@@ -304,6 +311,12 @@ fn read_request(reader: &mut Reader, kind: u8) -> Option<Request> {
             span: span(reader)?,
         },
         IS_UNCHANGED => Request::IsUnchanged {
+            shard: shard(reader)?,
+            span: span(reader)?,
+            after: timestamp(reader)?,
+            upto: timestamp(reader)?,
+        },
+        CHANGES => Request::Changes {
             shard: shard(reader)?,
             span: span(reader)?,
             after: timestamp(reader)?,
