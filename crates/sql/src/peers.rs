@@ -46,7 +46,7 @@ pub(crate) const SAGAS_DUE: u8 = NOTIFIED + 8;
 /// A message: the ids of the sender's transactions (`transaction_ids`).
 pub(crate) const RUNNING_IDS: u8 = NOTIFIED + 9;
 
-/// A node that takes longer is left out of views, and neither serves a sequence nor picks rows.
+/// A node that takes longer is left out of views, and serves no sequence, sample or slice.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -118,6 +118,12 @@ impl Instance {
             Either::Left((answer, _)) => answer.ok(),
             Either::Right(_) => None,
         }
+    }
+
+    /// By an empty question, which all releases answer at once.
+    pub(crate) async fn peer_answers(&self, node: StoreId) -> bool {
+        let empty = Bytes::from_static(&[ASKED]);
+        self.call_peer(node, empty).await.is_some()
     }
 
     async fn answer_question(self: Arc<Self>, request: Bytes) -> Bytes {

@@ -69,6 +69,8 @@ struct Cluster {
     /// From this key on, shards give no snapshots.
     lost: Mutex<Option<Key>>,
     calls: Mutex<usize>,
+    /// Calls to it never end.
+    hanging: Mutex<Option<StoreId>>,
     /// Pages of users' tables that any node has read from the store for queries. Those of samples are shorter.
     pages: Mutex<usize>,
 }
@@ -330,6 +332,13 @@ impl Transport for Node {
     }
 
     fn call(&self, to: StoreId, request: Bytes) -> BoxFuture<Result<Bytes, CallError>> {
+        if *self.cluster.hanging.lock() == Some(to) {
+            return Box::pin(std::future::pending());
+        }
+        // Whether it still answers: asked only on a slow machine, so no part of a script.
+        if request.len() == 1 {
+            return Box::pin(std::future::ready(Ok(Bytes::new())));
+        }
         *self.cluster.calls.lock() += 1;
         let fate = match self.cluster.script.lock().as_mut() {
             Some(script) => script(&mut self.cluster.map.lock()),

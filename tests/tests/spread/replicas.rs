@@ -66,3 +66,16 @@ async fn all_replicas_scan_unless_one_fails_or_the_rows_are_at_the_gateway() {
     );
     world.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_hangs_is_given_up_and_then_passed_over() {
+    let mut world = world(300).await;
+    world.client.ok("SET phantom.spread = always").await;
+    *world.cluster.hanging.lock() = Some(types::StoreId(3));
+    for is_asked in [true, false] {
+        let plan = world.measured(SUM).await;
+        assert!(plan.contains("Node 2: slices=2 read=200 "), "{plan}");
+        assert_eq!(plan.contains("Node 3:"), is_asked, "{plan}");
+    }
+    world.end().await;
+}

@@ -18,8 +18,10 @@ use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::TaskContext;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryLimit};
 use datafusion::physical_plan::ExecutionPlan;
+use futures::future::{Either, select};
 use futures::stream::{self, FuturesUnordered};
 use futures::{Stream, StreamExt, TryStreamExt};
+use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use txn::kv::{Key, Span};
 use types::StoreId;
@@ -279,6 +281,7 @@ impl Job {
             if let Some(node) = node
                 && answered.is_none()
                 && !counts.has_failed(node)
+                && !source.instance.is_silent(node)
                 && !view.has_own_writes(&next.span)
             {
                 let (slice, tail) = self.order(&next);
@@ -323,9 +326,13 @@ impl Job {
             unanswered: Some(id),
         };
         let elsewhere = source.instance.gate.computing_elsewhere();
-        let answer = peers.call(node, request).await;
+        let silence = pin!(source.instance.until_silent(node));
+        let answer = match select(peers.call(node, request), silence).await {
+            Either::Left((answer, _)) => answer.ok(),
+            Either::Right(_) => None,
+        };
         drop(elsewhere);
-        if answer.is_ok() {
+        if answer.is_some() {
             call.unanswered = None;
         }
         let answer = answer.unwrap_or_default();

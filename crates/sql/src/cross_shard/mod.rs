@@ -51,6 +51,7 @@ mod join;
 mod placement;
 mod pushdown;
 mod service;
+mod silence;
 mod slice;
 mod tail;
 mod wire;
