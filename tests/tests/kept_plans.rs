@@ -98,6 +98,28 @@ async fn a_new_tenant_costs_others_no_plans() {
     world.end().await;
 }
 
+#[tokio::test]
+async fn explain_analyze_keeps_its_plan_until_a_definition_concerns_it() {
+    const EXPLAIN: &str =
+        "EXPLAIN (ANALYZE, COSTS OFF, TIMING OFF, SUMMARY OFF) SELECT sum(v) FROM t";
+    let world = World::new().await;
+    let (mut keeper, mut definer) = (client(&world, 0).await, world.client(1).await);
+    definer.ok(OBJECTS).await;
+    let made = || world.gateways[0].plans.made();
+    let before = made();
+    keeper.ok(EXPLAIN).await;
+    definer.ok("INSERT INTO t VALUES (2)").await;
+    assert!(keeper.ok(EXPLAIN).await.concat().contains("rows=2"));
+    assert_eq!(made(), before + 2, "of EXPLAIN, and of its query");
+    definer.ok("CREATE TABLE front.t (v int)").await;
+    assert!(keeper.ok(EXPLAIN).await.concat().contains("rows=0"));
+    keeper.ok("SET ROLE reader").await;
+    keeper.ok(EXPLAIN).await;
+    definer.ok("REVOKE SELECT ON t FROM reader").await;
+    assert!(keeper.run(EXPLAIN).await.is_err());
+    world.end().await;
+}
+
 /// The first plan of the block knows another `p` than its snapshot does.
 #[tokio::test]
 async fn an_old_plan_does_not_date_the_names_of_a_block() {

@@ -57,8 +57,15 @@ pub struct Explanation {
     pub plan: PlanNode,
     /// `Executor` and its like, with their values.
     pub facts: Vec<(&'static str, String)>,
-    /// How long the statement ran, if it did.
-    pub nanos: Option<u64>,
+    /// If the statement ran.
+    pub times: Option<Times>,
+}
+
+/// Of a whole statement.
+#[derive(Clone, Copy)]
+pub struct Times {
+    pub planning_nanos: u64,
+    pub execution_nanos: u64,
 }
 
 impl PlanNode {
@@ -280,7 +287,7 @@ impl Explanation {
         );
         lines.extend(
             self.millis(options)
-                .map(|millis| format!("Execution Time: {millis:.3} ms")),
+                .map(|(name, millis)| format!("{name}: {millis:.3} ms")),
         );
         lines
     }
@@ -309,15 +316,21 @@ impl Explanation {
         );
         fields.extend(
             self.millis(options)
-                .map(|millis| ("Execution Time", rounded(millis))),
+                .map(|(name, millis)| (name, rounded(millis))),
         );
         object(fields)
     }
 
-    fn millis(&self, options: ExplainOptions) -> Option<f64> {
-        self.nanos
-            .filter(|_| options.summary)
-            .map(|nanos| nanos as f64 / 1e6)
+    fn millis(&self, options: ExplainOptions) -> impl Iterator<Item = (&'static str, f64)> {
+        let times = self.times.filter(|_| options.summary).into_iter();
+        times
+            .flat_map(|it| {
+                [
+                    ("Planning Time", it.planning_nanos),
+                    ("Execution Time", it.execution_nanos),
+                ]
+            })
+            .map(|(name, nanos)| (name, nanos as f64 / 1e6))
     }
 }
 

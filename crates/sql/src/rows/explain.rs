@@ -70,6 +70,17 @@ impl Choice {
 impl Request<'_> {
     /// `analyze`: the query runs, if it is for this executor.
     pub async fn explain(self, analyze: bool) -> Result<Choice> {
+        let verdict = self.query.row_plans.decide(self.explained(analyze));
+        Ok(self.choice(verdict.await?))
+    }
+
+    /// Plans the query unless its plan is kept. `None`: it is for this executor.
+    pub async fn other_choice(self) -> Result<Option<Choice>> {
+        let verdict = self.query.row_plans.decide(self.explained(false)).await?;
+        Ok((!matches!(verdict, Verdict::Chosen(_))).then(|| self.choice(verdict)))
+    }
+
+    fn choice(self, verdict: Verdict) -> Choice {
         let plans = &self.query.row_plans;
         let costs = |plan: &Plan| Costs {
             rows: plan.work,
@@ -80,7 +91,7 @@ impl Request<'_> {
             costs: costs(plan),
             exchanges: answer.map_or(0, |it| it.exchanges),
         };
-        Ok(match plans.decide(self.explained(analyze)).await? {
+        match verdict {
             Verdict::Ran(kept, answer) => chosen(&kept.plan, Some(&answer)),
             Verdict::Chosen(kept) => chosen(&kept.plan, None),
             Verdict::Costly(kept) => Choice::Costly {
@@ -89,7 +100,7 @@ impl Request<'_> {
             },
             Verdict::GivenUp => Choice::GivenUp,
             Verdict::Refused(what) => Choice::Refused(what),
-        })
+        }
     }
 }
 
@@ -170,6 +181,11 @@ impl Tree<'_> {
             inputs: inputs.into_iter().filter_map(|it| self.input(it)).collect(),
             ..self.named(node)
         };
+        if let Some(own) = &mut shown.measured {
+            // Both are from samples.
+            let inputs = shown.inputs.iter().filter_map(|it| it.measured);
+            own.nanos = own.nanos.max(inputs.map(|it| it.nanos).sum());
+        }
         self.describe(node, &mut shown);
         shown.folded()
     }

@@ -5,13 +5,14 @@ use super::prepared::{Plan, Prepared};
 use super::utility::{rows, text_column, text_columns};
 use crate::direct::DirectQuery;
 use crate::direct::rivals::Wanted;
-use crate::explain::{Explanation, Measured, PlanNode};
+use crate::explain::{Explanation, Measured, PlanNode, Times};
 use crate::query::{AnalyzedQuery, is_null_extended};
 use crate::response::{Response, ResultColumn, RowsTag};
 use crate::rows::Choice;
 use datafusion::physical_plan::displayable;
 use std::sync::Arc;
 use syntax::{ExplainFormat, ExplainOptions, Statement};
+use txn::kv::ReadScope;
 use types::{Datum, Error, Result, SqlType};
 
 /// The one column of its answer.
@@ -38,20 +39,18 @@ impl Prepared {
 impl Session {
     pub(super) async fn run_explain(
         &mut self,
+        explain: &Prepared,
         options: ExplainOptions,
         statement: &Statement,
-        declared: Vec<Option<SqlType>>,
         params: &[Datum],
     ) -> Result<Response> {
+        let began_nanos = self.instance.env.clock.monotonic_nanos();
         let (prepared, mut params) = match statement {
             Statement::Execute { name, arguments } => self.with_arguments(name, arguments).await?,
-            other => {
-                let inner = other.explained().expect("it is no EXECUTE");
-                (
-                    Arc::new(self.plan("".into(), inner, declared.clone())?),
-                    params.to_vec(),
-                )
-            }
+            other => (
+                self.plan_explained(explain, options, other)?,
+                params.to_vec(),
+            ),
         };
         match options.generic && !matches!(statement, Statement::Execute { .. }) {
             true => params.clear(),
@@ -60,20 +59,31 @@ impl Session {
                 Datum::Null,
             ),
         }
-        let mut explanation = Box::pin(self.planned(&prepared, &params, options)).await?;
+        let makes_table = matches!(statement, Statement::CreateTableAs { .. });
+        let mut measured = None;
+        if options.analyze && !makes_table {
+            measured =
+                Box::pin(self.measure_nodes(&prepared, &params, options, began_nanos)).await?;
+        }
+        let mut explanation = match measured {
+            Some(measured) => measured,
+            None => Box::pin(self.planned(&prepared, &params, options)).await?,
+        };
         let own = prepared.parameter_types.len().min(params.len());
         let results = prepared.columns.clone().unwrap_or_default();
-        if options.analyze {
-            let whole = match statement {
-                Statement::CreateTableAs { .. } => {
-                    Arc::new(self.plan("".into(), statement.clone(), declared)?)
+        if options.analyze && explanation.times.is_none() {
+            let whole = match makes_table {
+                true => {
+                    Arc::new(self.plan("".into(), statement.clone(), explain.declared_types())?)
                 }
-                _ => prepared,
+                false => prepared,
             };
-            Box::pin(self.measure(whole, &params, options, &mut explanation)).await?;
-        } else if let (Some(analyzed), true, ExplainFormat::Json) =
-            (main_query(&prepared.plan), options.verbose, options.format)
-        {
+            Box::pin(self.measure_whole(whole, &params, began_nanos, &mut explanation)).await?;
+        } else if let (Some(analyzed), true, ExplainFormat::Json) = (
+            main_query(&prepared.plan),
+            options.verbose && !options.analyze,
+            options.format,
+        ) {
             let columns = analyzed.columns.iter().enumerate();
             let columns =
                 columns.map(|(at, it)| (it.name.clone(), is_null_extended(&analyzed.plan, at)));
@@ -97,12 +107,37 @@ impl Session {
         Ok(rows(columns(options), values, RowsTag::Fixed("EXPLAIN")))
     }
 
+    /// A plan that runs is kept, as it would be without EXPLAIN.
+    fn plan_explained(
+        &mut self,
+        explain: &Prepared,
+        options: ExplainOptions,
+        statement: &Statement,
+    ) -> Result<Arc<Prepared>> {
+        self.refresh_settings();
+        let declared = explain.declared_types();
+        // In a routine a name may be a variable's. No client can send a text with a zero byte.
+        let key = (options.analyze && !self.in_routine()).then(|| format!("\0{}", explain.text));
+        let kept = key.as_ref().and_then(|key| self.kept_plan(key));
+        if let Some(kept) = kept.filter(|it| it.declared == declared && self.is_current(it)) {
+            return Ok(kept);
+        }
+        let inner = statement.explained().expect("it is no EXECUTE");
+        let plan = Arc::new(self.plan("".into(), inner, declared)?);
+        if let Some(key) = key {
+            self.keep_plan(&key, &plan);
+        }
+        Ok(plan)
+    }
+
     async fn planned(
         &mut self,
         prepared: &Prepared,
         params: &[Datum],
         options: ExplainOptions,
     ) -> Result<Explanation> {
+        self.ensure_active();
+        self.begin_in(ReadScope::Spans(prepared.spans())).await?;
         let (plan, executor) = match &prepared.plan {
             Plan::Query { analyzed, direct } => {
                 self.query_plan(analyzed, direct.as_ref(), params, options)
@@ -122,8 +157,6 @@ impl Session {
                 None => {
                     let mut plan = change.explain();
                     if let Some(path) = change.path() {
-                        self.ensure_active();
-                        self.begin_statement().await?;
                         let ctx = self.statement_context(false)?;
                         plan.inputs = vec![
                             path.cheapest(Wanted::default(), params, &ctx)
@@ -137,8 +170,6 @@ impl Session {
             Plan::With(with) => {
                 let mut plan = with.explain();
                 for (place, locking) in with.direct_locks().into_iter().enumerate() {
-                    self.ensure_active();
-                    self.begin_statement().await?;
                     let ctx = self.statement_context(false)?;
                     plan.inputs
                         .insert(place, locking.explain_for(params, &ctx).await?);
@@ -153,7 +184,7 @@ impl Session {
         Ok(Explanation {
             plan,
             facts,
-            nanos: None,
+            times: None,
         })
     }
 
@@ -165,8 +196,6 @@ impl Session {
         params: &[Datum],
         options: ExplainOptions,
     ) -> Result<(PlanNode, Option<String>)> {
-        self.ensure_active();
-        self.begin_statement().await?;
         let ctx = Arc::new(self.statement_context(true)?);
         let runtime = &self.instance.runtime;
         let request = query.by_rows(params, &ctx, runtime);
@@ -210,54 +239,72 @@ impl Session {
         }
     }
 
-    /// Runs the statement. The row executor and DataFusion count for each node of a query, the others for the whole.
-    async fn measure(
+    /// Runs a query on the row executor or DataFusion, which count for each node. `None`: it is not for them, and has not run.
+    async fn measure_nodes(
         &mut self,
-        prepared: Arc<Prepared>,
+        prepared: &Arc<Prepared>,
         params: &[Datum],
         options: ExplainOptions,
-        explanation: &mut Explanation,
-    ) -> Result<()> {
-        let clock = Arc::clone(&self.instance.env.clock);
-        let started = clock.monotonic_nanos();
-        if let Plan::Query { analyzed, direct } = &prepared.plan
-            && !prepared.calls.needs_session
-            && !direct.as_ref().is_some_and(DirectQuery::is_best)
-        {
-            let ctx = self.statement_context(false)?;
-            let choice = analyzed
-                .by_rows(params, &ctx, &self.instance.runtime)
-                .explain(true)
-                .await?;
-            self.note_reads(&ctx)?;
+        began_nanos: u64,
+    ) -> Result<Option<Explanation>> {
+        if counted_query(prepared).is_none() {
+            return Ok(None);
+        }
+        self.ensure_active();
+        self.choose_read_time_of(prepared);
+        let (prepared, params) = self.begin_planned(Arc::clone(prepared), params).await?;
+        let Some(query) = counted_query(&prepared) else {
+            return Ok(None);
+        };
+        let ctx = self.statement_context(false)?;
+        let runtime = &self.instance.runtime;
+        let measured = async {
+            let request = query.by_rows(&params, &ctx, runtime);
+            let other = request.other_choice().await?;
+            let planned_nanos = ctx.env.clock.monotonic_nanos();
+            let has_other_way = other.is_none() || prepared.is_direct();
+            let choice = match other {
+                Some(choice) => choice,
+                None => request.explain(true).await?,
+            };
             let why = choice.reason(options.costs);
-            match choice {
+            let (plan, facts) = match choice {
                 Choice::Rows {
                     plan, exchanges, ..
                 } => {
-                    let facts = vec![
-                        ("Executor", format!("rows ({why})")),
-                        ("Exchanges", exchanges.to_string()),
-                    ];
-                    *explanation = Explanation {
-                        plan: *plan,
-                        facts,
-                        nanos: Some(clock.monotonic_nanos() - started),
-                    };
-                    return Ok(());
+                    let executor = ("Executor", format!("rows ({why})"));
+                    (*plan, vec![executor, ("Exchanges", exchanges.to_string())])
                 }
-                Choice::GivenUp => explanation
-                    .facts
-                    .push(("Then", format!("DataFusion ({why})"))),
-                Choice::Costly { .. } | Choice::Refused(_) => {}
-            }
-            if explanation.plan.kind == "DataFusion" && analyzed.locking.is_empty() {
-                let (runtime, plan) = (&self.instance.runtime, &mut explanation.plan);
-                Box::pin(runtime.measure(analyzed, params, &ctx, options.timing, plan)).await?;
-                explanation.nanos = Some(clock.monotonic_nanos() - started);
-                return self.note_reads(&ctx);
-            }
-        }
+                // The direct executor runs it, or the row executor in stages.
+                Choice::Refused(_) if has_other_way => return Ok(None),
+                _ => {
+                    let mut plan = PlanNode::new("DataFusion");
+                    plan.estimated = choice.estimated();
+                    Box::pin(runtime.measure(query, &params, &ctx, options.timing, &mut plan))
+                        .await?;
+                    (plan, vec![("Executor", format!("DataFusion ({why})"))])
+                }
+            };
+            let times = Some(Times {
+                planning_nanos: planned_nanos - began_nanos,
+                execution_nanos: ctx.env.clock.monotonic_nanos() - planned_nanos,
+            });
+            Ok(Some(Explanation { plan, facts, times }))
+        };
+        let measured = measured.await;
+        self.with_reads_noted(&ctx, measured)
+    }
+
+    /// Runs any statement, and counts for the top of its plan.
+    async fn measure_whole(
+        &mut self,
+        prepared: Arc<Prepared>,
+        params: &[Datum],
+        began_nanos: u64,
+        explanation: &mut Explanation,
+    ) -> Result<()> {
+        let clock = Arc::clone(&self.instance.env.clock);
+        let planned_nanos = clock.monotonic_nanos();
         let response = self.dispatch(prepared, params).await?;
         let mut rows = 0;
         match response {
@@ -265,15 +312,27 @@ impl Session {
             Response::Complete(tag) => explanation.facts.push(("Result", tag)),
             _ => {}
         }
-        let nanos = clock.monotonic_nanos() - started;
+        let nanos = clock.monotonic_nanos() - planned_nanos;
         explanation.plan.measured = Some(Measured {
             loops: 1,
             rows,
             nanos,
         });
-        explanation.nanos = Some(nanos);
+        explanation.times = Some(Times {
+            planning_nanos: planned_nanos - began_nanos,
+            execution_nanos: nanos,
+        });
         Ok(())
     }
+}
+
+/// The query, if its executor may be one that counts for each node.
+fn counted_query(prepared: &Prepared) -> Option<&AnalyzedQuery> {
+    let Plan::Query { analyzed, direct } = &prepared.plan else {
+        return None;
+    };
+    let is_direct = direct.as_ref().is_some_and(DirectQuery::is_best);
+    (!is_direct && !prepared.calls.needs_session && analyzed.locking.is_empty()).then_some(analyzed)
 }
 
 fn main_query(plan: &Plan) -> Option<&AnalyzedQuery> {

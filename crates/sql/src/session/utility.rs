@@ -197,8 +197,7 @@ impl Session {
             }
             Statement::Copy(copy) => return Box::pin(self.run_copy(copy)).await,
             Statement::Explain { options, statement } => {
-                let declared = prepared.declared_types();
-                let explain = self.run_explain(*options, statement, declared, params);
+                let explain = self.run_explain(prepared, *options, statement, params);
                 return Box::pin(explain).await;
             }
             Statement::Maintenance { tag, relations } => {

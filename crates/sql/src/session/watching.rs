@@ -388,7 +388,7 @@ impl Ended<'_> {
             let mut explanation = Explanation {
                 plan,
                 facts: Vec::new(),
-                nanos: None,
+                times: None,
             };
             if explanation.lines(SHOWN).iter().any(|line| hides(line)) {
                 explanation.plan.hide_details();

@@ -14,6 +14,7 @@ mod search;
 mod sort;
 mod sources;
 mod stages;
+mod stopwatch;
 mod values;
 mod windows;
 
@@ -38,6 +39,7 @@ use smallvec::SmallVec;
 pub use stages::Staged;
 use std::cell::Cell;
 use std::rc::Rc;
+use stopwatch::Stopwatch;
 use types::{Datum, Error, Row, SqlType};
 pub(crate) use windows::{positive, tile};
 
@@ -125,7 +127,7 @@ pub struct Execution<'e> {
     results: FxHashMap<usize, Rc<Table>>,
     /// By the recursion's first column.
     working: FxHashMap<Slot, Rc<Rows>>,
-    measured: Vec<Measured>,
+    stopwatch: Stopwatch<'e>,
     /// How often each table was scanned in each way.
     scans: SmallVec<[(ObjectId, Use, u64); 4]>,
     /// The most that `held` has been.
@@ -165,7 +167,10 @@ pub fn attempt(
         cursors: cursors::Cursors::new(&given.ctx.view, plan.nodes),
         results: FxHashMap::default(),
         working: FxHashMap::default(),
-        measured: vec![Measured::default(); if given.is_measured { plan.nodes } else { 0 }],
+        stopwatch: Stopwatch::new(
+            &*given.ctx.env.clock,
+            if given.is_measured { plan.nodes } else { 0 },
+        ),
         memory: given.ctx.large_values.kept_rows(),
         scans: SmallVec::new(),
         peak_bytes: 0,
@@ -214,7 +219,7 @@ pub fn attempt(
         memory: execution.memory,
         spool,
         work: execution.work + staged.map_or(0.0, |it| it.work),
-        measured: execution.measured,
+        measured: execution.stopwatch.finish(),
         exchanges: execution.reads.exchanges,
     })
 }
@@ -224,22 +229,17 @@ impl<'e> Execution<'e> {
         if let Some(staged) = self.staged.filter(|it| it.stages.contains_key(&node.id)) {
             return self.stage(staged, node.id, consumer);
         }
-        if self.measured.is_empty() {
+        if self.stopwatch.is_off() {
             return self.operate(node, consumer);
         }
-        let clock = &self.ctx.env.clock;
-        let (mut since, mut rows, mut nanos) = (clock.monotonic_nanos(), 0, 0);
+        let mut lap = self.stopwatch.begin(node.id, self.work);
         let flow = self.operate(node, &mut |it| {
-            rows += 1;
-            nanos += clock.monotonic_nanos() - since;
+            it.stopwatch.end_with_row(lap, it.work);
             let flow = consumer(it);
-            since = clock.monotonic_nanos();
+            lap = it.stopwatch.begin(node.id, it.work);
             flow
         });
-        let measured = &mut self.measured[node.id];
-        measured.loops += 1;
-        measured.rows += rows;
-        measured.nanos += nanos + (clock.monotonic_nanos() - since);
+        self.stopwatch.end_loop(lap, self.work);
         flow
     }
 
