@@ -15,7 +15,7 @@ async fn world() -> World {
     world
 }
 
-async fn by_rows(world: &mut World, sql: &str) -> Vec<String> {
+pub(super) async fn by_rows(world: &mut World, sql: &str) -> Vec<String> {
     world.client.ok("SET phantom.executor = rows").await;
     let rows = world.rows("off", sql).await;
     world.client.ok("SET phantom.executor = datafusion").await;

@@ -3,6 +3,7 @@
 
 mod answers;
 mod broadcast;
+mod costs;
 mod faults;
 mod joins;
 mod replicas;

@@ -8,7 +8,7 @@ use crate::context::StatementContext;
 use crate::instance::Instance;
 use crate::query::TableData;
 use crate::query::join_keys::KeyFilter;
-use crate::query::scan::guessed_statistics;
+use crate::query::scan::{Scanned, guessed_statistics};
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{ColumnStatistics, DataFusionError, Result, Statistics};
@@ -105,6 +105,20 @@ impl SpreadExec {
         let mut spread = self.clone();
         spread.key_filters.push(filter);
         spread
+    }
+
+    pub fn scanned(&self) -> Scanned<'_> {
+        let source = &self.source;
+        Scanned {
+            table: &source.data.table,
+            positions: source
+                .projection
+                .iter()
+                .map(|it| source.data.position(*it))
+                .collect(),
+            rows: source.rows,
+            bounded: source.bounded,
+        }
     }
 
     /// The same scan, whose statistics have facts of its columns or not.

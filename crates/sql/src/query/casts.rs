@@ -14,9 +14,11 @@ use crate::arrow_bridge::{
 };
 use crate::context::{ExprSettings, StatementContext};
 use datafusion::arrow::array::{
-    ArrayRef, AsArray, LargeBinaryBuilder, StringArray, TimestampMicrosecondArray,
+    ArrayRef, ArrowPrimitiveType, AsArray, LargeBinaryBuilder, StringArray,
 };
-use datafusion::arrow::datatypes::{DataType, Date32Type, FieldRef};
+use datafusion::arrow::datatypes::{
+    DataType, Date32Type, FieldRef, TimestampMicrosecondType as Micros,
+};
 use datafusion::common::Result as DfResult;
 use datafusion::logical_expr::expr::Cast;
 use datafusion::logical_expr::interval_arithmetic::Interval;
@@ -26,9 +28,11 @@ use datafusion::logical_expr::{
 };
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
+use types::datetime::{date_to_timestamp, timestamp_to_date};
 use types::packed::regconfig::REGCONFIG;
 use types::packed::{Kind, Packed};
 use types::text::FormatContext;
+use types::timezone::TimeZone;
 use types::{Datum, Result, SqlType};
 
 /// What reading and writing text depends on, from a statement's settings.
@@ -280,7 +284,8 @@ impl CastUdf {
         }
     }
 
-    fn fast(&self, array: &ArrayRef) -> Option<ArrayRef> {
+    /// Of a whole column. `None`: row by row, which also words errors.
+    fn fast(&self, array: &ArrayRef, zone: &TimeZone) -> Option<ArrayRef> {
         if let Some(kind) = self.collated_kind() {
             let mut value = Vec::new();
             types::described::encode(&collated(kind, ""), &mut value).ok()?;
@@ -293,20 +298,22 @@ impl CastUdf {
             }
             return Some(Arc::new(values.finish()));
         }
+        let has_zone = [&self.from, &self.to]
+            .iter()
+            .any(|it| matches!(it, SqlType::TimestampTz(_)));
+        let zone = if has_zone { zone } else { &TimeZone::Utc };
         match (&self.from, &self.to) {
-            (SqlType::Date, SqlType::Timestamp(_)) => {
-                let days = array.as_primitive::<Date32Type>();
-                let finite = days
-                    .values()
-                    .iter()
-                    .all(|d| types::datetime::date_is_finite(*d));
-                if !finite {
-                    return None;
-                }
-                let micros: TimestampMicrosecondArray =
-                    days.unary(|d| i64::from(d).wrapping_mul(types::interval::MICROS_PER_DAY));
-                Some(Arc::new(micros))
+            (SqlType::Date, SqlType::Timestamp(_) | SqlType::TimestampTz(_)) => self
+                .each::<Date32Type, Micros>(array, |day| {
+                    Some(zone.to_utc(date_to_timestamp(day).ok()?))
+                }),
+            (SqlType::Timestamp(_), SqlType::TimestampTz(None)) => {
+                self.each::<Micros, Micros>(array, |time| Some(zone.to_utc(time)))
             }
+            (SqlType::Timestamp(_) | SqlType::TimestampTz(_), SqlType::Date) => self
+                .each::<Micros, Date32Type>(array, |time| {
+                    Some(timestamp_to_date(zone.to_local(time)))
+                }),
             (SqlType::Char(_), SqlType::Text | SqlType::Varchar(None)) => {
                 let padded = array.as_string_opt::<i32>()?;
                 let trimmed: StringArray = padded
@@ -317,6 +324,18 @@ impl CastUdf {
             }
             _ => None,
         }
+    }
+
+    fn each<From: ArrowPrimitiveType, To: ArrowPrimitiveType>(
+        &self,
+        array: &ArrayRef,
+        convert: impl Fn(From::Native) -> Option<To::Native>,
+    ) -> Option<ArrayRef> {
+        let values = array.as_primitive_opt::<From>()?;
+        let converted = values
+            .try_unary::<_, To, _>(|it| convert(it).ok_or(()))
+            .ok()?;
+        Some(Arc::new(converted.with_data_type(arrow_type(&self.to))))
     }
 }
 
@@ -374,7 +393,7 @@ impl ScalarUDFImpl for CastUdf {
                 Ok(ColumnarValue::Scalar(result))
             }
             Some(ColumnarValue::Array(array)) => {
-                if let Some(result) = self.fast(array) {
+                if let Some(result) = self.fast(array, &format.time_zone) {
                     return Ok(ColumnarValue::Array(result));
                 }
                 let mut results = Vec::with_capacity(array.len());

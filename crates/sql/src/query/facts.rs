@@ -22,7 +22,7 @@ use datafusion::physical_optimizer::join_selection::JoinSelection;
 use datafusion::physical_plan::ExecutionPlan;
 use std::sync::Arc;
 
-/// DataFusion's rule that chooses joins, with the facts that scans have.
+/// DataFusion's rule that chooses joins, with the facts that scans have. Large joins are then chosen by [`super::join_costs`].
 #[derive(Debug)]
 pub(crate) struct JoinsByFacts(JoinSelection);
 
@@ -45,7 +45,7 @@ impl PhysicalOptimizerRule for JoinsByFacts {
             return Ok(plan);
         }
         let chosen = self.0.optimize(telling(plan, true)?, config)?;
-        telling(chosen, false)
+        super::join_costs::choose(telling(chosen, false)?, config)
     }
 
     fn name(&self) -> &str {

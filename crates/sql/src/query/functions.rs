@@ -121,6 +121,25 @@ impl FunctionUdf {
         array_from_datums(values.iter(), &self.return_type)
     }
 
+    fn read_row(
+        &self,
+        context: &StatementContext,
+        arrays: &[ArrayRef],
+        row: usize,
+        arguments: &mut [Datum],
+    ) -> Result<()> {
+        for ((array, sql_type), argument) in arrays.iter().zip(&self.argument_types).zip(arguments)
+        {
+            // A constant has one row, and stays.
+            if row < array.len() {
+                // The call itself counts what it is given.
+                drop(context.large_values.hold_value(array, row)?);
+                *argument = datum_at(array, row, sql_type)?;
+            }
+        }
+        Ok(())
+    }
+
     fn evaluate_rows(
         &self,
         context: &StatementContext,
@@ -137,24 +156,25 @@ impl FunctionUdf {
             let found = (0..rows).map(|row| Ok(sorted.test(&datum_at(values, row, value_type)?)));
             return Ok(Arc::new(found.collect::<Result<BooleanArray>>()?));
         }
-        let mut results = Vec::with_capacity(rows);
+        let is_plain =
+            self.function.volatility != Volatility::Volatile && self.function.callee.is_none();
+        let firsts = is_plain
+            .then(|| super::repeats::first_rows(arrays))
+            .flatten();
+        let mut results: Vec<Datum> = Vec::with_capacity(rows);
         let mut arguments = vec![Datum::Null; arrays.len()];
         let mut memory = context.large_values.kept_rows();
         for row in 0..rows {
             if row % CANCEL_CHECK_ROWS == 0 {
                 context.cancel.check()?;
             }
-            let typed = arrays.iter().zip(&self.argument_types);
-            for ((array, sql_type), argument) in typed.zip(&mut arguments) {
-                // A constant has one row, and stays.
-                if row >= array.len() {
-                    continue;
+            let value = match firsts.as_ref().and_then(|it| results.get(it[row])) {
+                Some(earlier) => earlier.clone(),
+                None => {
+                    self.read_row(context, arrays, row, &mut arguments)?;
+                    self.evaluate_row(context, &arguments)?
                 }
-                // The call itself counts what it is given.
-                drop(context.large_values.hold_value(array, row)?);
-                *argument = datum_at(array, row, sql_type)?;
-            }
-            let value = self.evaluate_row(context, &arguments)?;
+            };
             // Twice: for a moment the values are in both forms.
             if memory.add_bytes(2 * value.memory_size())? {
                 context.cancel.check()?;

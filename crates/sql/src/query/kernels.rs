@@ -4,6 +4,7 @@
 //! wider representation) and then uses Arrow's checked kernels. The results are those of the
 //! operators' `Datum` functions; only the error texts are made here again.
 
+use super::decimal_kernel::{self, Operation};
 use super::errors::division_by_zero;
 use super::functions::FunctionUdf;
 use crate::arrow_bridge::arrow_type;
@@ -37,9 +38,9 @@ pub(crate) fn builtin(call: &FunctionUdf) -> Option<Builtin> {
         return None;
     }
     Some(match call.function.name {
-        "op +" => |args, to| binary(args, to, numeric::add),
-        "op -" => |args, to| binary(args, to, numeric::sub),
-        "op *" => multiply,
+        "op +" => |args, to| exact(args, to, Operation::Add, numeric::add),
+        "op -" => |args, to| exact(args, to, Operation::Subtract, numeric::sub),
+        "op *" => |args, to| exact(args, to, Operation::Multiply, numeric::mul),
         "op /" if !matches!(call.return_type, SqlType::Numeric(_)) => divide,
         "op %" if call.return_type.is_integer() => |args, to| binary(args, to, numeric::rem),
         _ => return None,
@@ -219,8 +220,17 @@ fn settle_floats(result: ArrayRef, left: &Side, right: &Side) -> Result<ArrayRef
     }
 }
 
-fn multiply(args: &[ColumnarValue], to: &SqlType) -> Result<ColumnarValue> {
-    binary(args, to, numeric::mul)
+/// An operation that short decimals have a quicker kernel for.
+fn exact(
+    args: &[ColumnarValue],
+    to: &SqlType,
+    operation: Operation,
+    kernel: ArrowKernel,
+) -> Result<ColumnarValue> {
+    match decimal_kernel::compute(operation, args, &arrow_type(to)) {
+        Some(result) => Ok(ColumnarValue::Array(result)),
+        None => binary(args, to, kernel),
+    }
 }
 
 /// Integer division truncates and float division by zero is an error.

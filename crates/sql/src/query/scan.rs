@@ -130,6 +130,17 @@ pub(crate) struct Scan {
     pub quota: Option<Arc<Quota>>,
 }
 
+/// What estimates are told of a scan.
+pub(crate) struct Scanned<'s> {
+    pub table: &'s Table,
+    /// Of its columns in the stored row; `None` for the rows' keys.
+    pub positions: Vec<Option<usize>>,
+    /// Guessed.
+    pub rows: usize,
+    /// Conditions on the key narrow it.
+    pub bounded: bool,
+}
+
 /// See the module.
 #[derive(Clone)]
 pub struct ScanExec {
@@ -186,6 +197,20 @@ impl ScanExec {
     pub(super) fn rows(&self) -> Option<usize> {
         let segments = self.partitions.iter().flat_map(|segments| segments.iter());
         segments.map(Segment::rows).sum()
+    }
+
+    /// `None`: its rows are not known.
+    pub(super) fn scanned(&self) -> Option<Scanned<'_>> {
+        let mut positions = Vec::from_iter(self.scan.columns.iter().copied().map(Some));
+        if let Some(place) = self.scan.keys {
+            positions.insert(place, None);
+        }
+        Some(Scanned {
+            table: &self.scan.table,
+            positions,
+            rows: self.rows()?,
+            bounded: self.scan.bounded,
+        })
     }
 
     /// The same scan, whose statistics have facts of its columns or not.

@@ -43,6 +43,6 @@ pub(crate) use run::{HashIndex, hash_of, positive, tile};
 const STACK_NEEDED_BYTES: usize = 1 << 20;
 const STACK_ADDED_BYTES: usize = 8 << 20;
 
-fn with_stack<T>(work: impl FnOnce() -> T) -> T {
+pub(crate) fn with_stack<T>(work: impl FnOnce() -> T) -> T {
     stacker::maybe_grow(STACK_NEEDED_BYTES, STACK_ADDED_BYTES, work)
 }

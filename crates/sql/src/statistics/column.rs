@@ -183,7 +183,8 @@ impl ColumnStatistics {
         Some(common + others * self.uncommon_share())
     }
 
-    fn uncommon_share(&self) -> f64 {
+    /// The share of rows that the histogram stands for.
+    pub fn uncommon_share(&self) -> f64 {
         (1.0 - self.null_share - self.common.iter().map(|(_, share)| share).sum::<f64>()).max(0.0)
     }
 }

@@ -189,6 +189,16 @@ impl Statistics {
         (!known.columns.is_empty() && !self.entry(table).lock().is_guess).then_some(known)
     }
 
+    /// Those that this node has read last, unless they are a guess.
+    pub(crate) fn at_hand(&self, table: &Table) -> Option<Arc<TableStatistics>> {
+        let shared = self.entry(table);
+        let entry = shared.lock();
+        entry
+            .known
+            .clone()
+            .filter(|it| it.is_exact || !entry.is_guess)
+    }
+
     fn entry(&self, table: &Table) -> Arc<Mutex<Entry>> {
         if let Some(entry) = self.tables.read().get(&table.data_id) {
             return Arc::clone(entry);

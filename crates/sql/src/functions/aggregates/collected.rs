@@ -4,6 +4,7 @@
 //! lists; the order is made once, over all rows, when the result is asked for.
 
 use super::kind::{Arguments, Kind};
+use super::percentiles::Percentiles;
 use crate::arrow_bridge::{
     array_from_datums, arrow_type, datum_at, scalar_value, sql_type_of_arrow,
 };
@@ -110,6 +111,20 @@ impl AggregateUDFImpl for Collected {
             types.push(sql_type_of_arrow(&data_type));
             arrow_types.push(data_type);
         }
+        if let (Kind::Discrete | Kind::Continuous, [_, value], false) =
+            (self.kind, &self.arguments[..], self.distinct)
+            && (value.is_numeric() || value.is_datetime() || matches!(value, SqlType::Interval(_)))
+        {
+            return Ok(Box::new(Percentiles {
+                kind: self.kind,
+                returns: self.returns.clone(),
+                types: types.into_iter().zip(arrow_types).collect(),
+                descending: args.order_bys.iter().any(|it| it.options.descending),
+                fractions: None,
+                values: Vec::new(),
+                bytes: 0,
+            }));
+        }
         Ok(Box::new(Rows {
             kind: self.kind,
             argument_count: self.arguments.len(),
@@ -199,6 +214,38 @@ fn comparable(value: &Datum) -> Datum {
     }
 }
 
+/// One list of a state.
+pub(super) fn list_of<'d>(
+    values: impl Iterator<Item = &'d Datum>,
+    sql_type: &SqlType,
+    data_type: &DataType,
+) -> DfResult<ScalarValue> {
+    let mut items = array_from_datums(values, sql_type).map_err(external)?;
+    if items.data_type() != data_type {
+        items = datafusion::arrow::compute::cast(&items, data_type)?;
+    }
+    let item = Arc::new(Field::new("item", data_type.clone(), true));
+    let offsets = datafusion::arrow::buffer::OffsetBuffer::from_lengths([items.len()]);
+    let list = datafusion::arrow::array::ListArray::try_new(item, offsets, items, None)?;
+    Ok(ScalarValue::List(Arc::new(list)))
+}
+
+/// Gives the lists of each state to the accumulator as a batch.
+pub(super) fn merge_lists(into: &mut dyn Accumulator, states: &[ArrayRef]) -> DfResult<()> {
+    let groups = states.first().map_or(0, |array| array.len());
+    for group in 0..groups {
+        let mut columns = Vec::with_capacity(states.len());
+        for state in states {
+            let lists = state
+                .as_list_opt::<i32>()
+                .ok_or_else(|| DataFusionError::Internal("a state that is no list".into()))?;
+            columns.push(lists.value(group));
+        }
+        into.update_batch(&columns)?;
+    }
+    Ok(())
+}
+
 impl Accumulator for Rows {
     fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
         let count = values.first().map_or(0, |array| array.len());
@@ -213,34 +260,14 @@ impl Accumulator for Rows {
     }
 
     fn merge_batch(&mut self, states: &[ArrayRef]) -> DfResult<()> {
-        let groups = states.first().map_or(0, |array| array.len());
-        for group in 0..groups {
-            let mut columns = Vec::with_capacity(states.len());
-            for state in states {
-                let lists = state
-                    .as_list_opt::<i32>()
-                    .ok_or_else(|| DataFusionError::Internal("a state that is no list".into()))?;
-                columns.push(lists.value(group));
-            }
-            self.update_batch(&columns)?;
-        }
-        Ok(())
+        merge_lists(self, states)
     }
 
     fn state(&mut self) -> DfResult<Vec<ScalarValue>> {
-        let mut states = Vec::with_capacity(self.types.len());
-        for (at, sql_type) in self.types.iter().enumerate() {
-            let values = self.rows.iter().map(|row| &row[at]);
-            let mut items = array_from_datums(values, sql_type).map_err(external)?;
-            if items.data_type() != &self.arrow_types[at] {
-                items = datafusion::arrow::compute::cast(&items, &self.arrow_types[at])?;
-            }
-            let item = Arc::new(Field::new("item", self.arrow_types[at].clone(), true));
-            let offsets = datafusion::arrow::buffer::OffsetBuffer::from_lengths([items.len()]);
-            let list = datafusion::arrow::array::ListArray::try_new(item, offsets, items, None)?;
-            states.push(ScalarValue::List(Arc::new(list)));
-        }
-        Ok(states)
+        let types = self.types.iter().zip(&self.arrow_types).enumerate();
+        types
+            .map(|(at, (own, arrow))| list_of(self.rows.iter().map(|row| &row[at]), own, arrow))
+            .collect()
     }
 
     fn evaluate(&mut self) -> DfResult<ScalarValue> {

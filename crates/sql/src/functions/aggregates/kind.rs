@@ -39,6 +39,8 @@ pub(super) enum Kind {
 
 /// A row of a group: the call's arguments.
 pub(super) type Arguments = Vec<Datum>;
+/// Gives the value at a place of their order.
+type Sorted<'s> = &'s dyn Fn(usize) -> Result<Datum>;
 
 impl Kind {
     /// Whether a row counts for nothing because of a NULL.
@@ -65,12 +67,26 @@ impl Kind {
         }
     }
 
+    /// The result of `Discrete` or `Continuous` over `count` values, one at least.
+    pub fn percentiles(
+        self,
+        fractions: Datum,
+        count: usize,
+        sorted: Sorted<'_>,
+        returns: &SqlType,
+    ) -> Result<Datum> {
+        percentiles(fractions, returns, &|fraction| match self {
+            Kind::Continuous => continuous(count, sorted, fraction),
+            _ => sorted(((fraction * count as f64).ceil() as usize).clamp(1, count) - 1),
+        })
+    }
+
     /// The result, of type `returns`, over the rows in their order.
     pub fn finish(self, rows: &[Arguments], returns: &SqlType) -> Result<Datum> {
         if self == Kind::CountPairs {
             return Ok(Datum::Int8(rows.len() as i64));
         }
-        let (Some(first), Some(last)) = (rows.first(), rows.last()) else {
+        let Some(first) = rows.first() else {
             return Ok(Datum::Null);
         };
         match self {
@@ -108,13 +124,12 @@ impl Kind {
                 Ok(Multirange::of(&value(first, 0)?)?.with_all(values)?.pack())
             }
             Kind::RangeIntersection => intersection(value(first, 0)?, rows),
-            Kind::Discrete => percentiles(value(first, 0)?, returns, &|fraction| {
-                let at = (fraction * rows.len() as f64).ceil() as usize;
-                value(rows.get(at.max(1) - 1).unwrap_or(last), 1)
-            }),
-            Kind::Continuous => percentiles(value(first, 0)?, returns, &|fraction| {
-                continuous(rows, fraction)
-            }),
+            Kind::Discrete | Kind::Continuous => self.percentiles(
+                value(first, 0)?,
+                rows.len(),
+                &|at| value(&rows[at], 1),
+                returns,
+            ),
             Kind::Array => {
                 let element = returns
                     .element_type()
@@ -333,12 +348,11 @@ fn percentiles(
 }
 
 /// Between the two nearest of the sorted rows.
-fn continuous(rows: &[Arguments], fraction: f64) -> Result<Datum> {
-    let place = fraction * (rows.len() - 1) as f64;
+fn continuous(count: usize, sorted: Sorted<'_>, fraction: f64) -> Result<Datum> {
+    let place = fraction * (count - 1) as f64;
     let (low, high) = (place.floor(), place.ceil());
     let part = place - low;
-    let low = value(&rows[low as usize], 1)?;
-    let high = value(&rows[high as usize], 1)?;
+    let (low, high) = (sorted(low as usize)?, sorted(high as usize)?);
     match (&low, &high) {
         _ if part == 0.0 => Ok(low),
         (Datum::Float8(low), Datum::Float8(high)) => Ok(Datum::Float8(low + part * (high - low))),

@@ -11,6 +11,7 @@ mod floats;
 mod fold;
 mod folded;
 mod kind;
+mod percentiles;
 mod vectors;
 
 pub use by_row::{Accumulator, RowAggregate};

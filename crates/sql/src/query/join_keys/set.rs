@@ -66,13 +66,29 @@ impl KeySet {
 
     fn test_as<T: ArrowPrimitiveType<Native: Into<i64>>>(&self, keys: &dyn Array) -> BooleanBuffer {
         let (keys, words) = (&keys.as_primitive::<T>().values()[..], &self.words[..]);
-        let place = placing(self.least, words.len());
-        BooleanBuffer::collect_bool(keys.len(), |row| {
-            let bit = place(keys[row].into());
-            let word = usize::try_from(bit / 64).ok().and_then(|at| words.get(at));
-            word.is_some_and(|word| word >> (bit % 64) & 1 == 1)
-        })
+        // Two loops, so that the first neither multiplies nor shifts.
+        match self.least {
+            Some(least) => bits_of(keys, words, placing(Some(least), words.len())),
+            None => bits_of(keys, words, placing(None, words.len())),
+        }
     }
+}
+
+#[inline(always)]
+fn bits_of<K: Copy + Into<i64>>(
+    keys: &[K],
+    words: &[u64],
+    place: impl Fn(i64) -> u64,
+) -> BooleanBuffer {
+    let mut found = vec![0u64; keys.len().div_ceil(64)];
+    for (found, keys) in found.iter_mut().zip(keys.chunks(64)) {
+        for key in keys.iter().rev() {
+            let bit = place((*key).into());
+            let word = usize::try_from(bit / 64).ok().and_then(|at| words.get(at));
+            *found = *found * 2 + (word.unwrap_or(&0) >> (bit % 64) & 1);
+        }
+    }
+    BooleanBuffer::new(found.into(), 0, keys.len())
 }
 
 /// The number of a key's bit, which lies beyond the words for keys outside of an exact set's range.
