@@ -1,5 +1,7 @@
 //! Some of five stores are lost for good, in virtual time: while rows are written, borders move, and a survivor lags.
 
+mod snapshots;
+
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::select;

@@ -93,7 +93,11 @@ impl Shared {
         let reads = self.promise_reads(txn, request.read_at, request.read_spans);
         let locks = self.confirm(txn, &elsewhere);
         let (reads, locks) = futures::join!(reads, locks);
-        let not_after = reads?.min(locks?);
+        let mut not_after = reads?.min(locks?);
+        // Else it has no outcome before the catalog's shard has heard of its timestamp.
+        if !writes_catalog {
+            not_after = self.commit_limit(not_after).await?;
+        }
         let spans: Arc<[(Key, Key)]> = shares
             .iter()
             .map(|share| (share.first.clone(), share.last.clone()))
