@@ -171,6 +171,11 @@ impl Gateway {
         self.shared.geography.set_far(far);
     }
 
+    /// These stores are drained, or on their way out: they are dealt no shards to scan.
+    pub fn set_drained_stores(&self, drained: BTreeSet<StoreId>) {
+        self.shared.geography.drained.store(Arc::new(drained));
+    }
+
     /// The map and the lease holders as they are believed to be now.
     pub fn router(&self) -> Arc<Router> {
         self.shared.router.load_full()

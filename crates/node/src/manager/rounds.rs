@@ -112,6 +112,9 @@ impl Manager {
     /// Learns the addresses of other nodes, and remembers them for the next start.
     pub(super) fn meet(&self, nodes: &[NodeRow]) {
         self.note_regions(nodes);
+        let drained = nodes.iter().filter(|node| node.intent != Intent::Serve);
+        let drained = drained.map(|node| node.store).collect();
+        self.gateway.set_drained_stores(drained);
         let others: BTreeMap<StoreId, String> = nodes
             .iter()
             .filter(|node| node.store != self.identity.store && node.intent != Intent::Gone)

@@ -52,6 +52,8 @@ pub(super) struct Geography {
     /// There are stores in other regions.
     is_spread: AtomicBool,
     far: ArcSwap<BTreeSet<StoreId>>,
+    /// Those that an operator has taken out of service.
+    pub(super) drained: ArcSwap<BTreeSet<StoreId>>,
     /// The keys of global tables, by their first.
     global: ArcSwap<BTreeMap<Key, Span>>,
     /// Near stores that have not answered, and until when they are passed over: monotonic nanoseconds.

@@ -2,7 +2,7 @@
 //!
 //! The shards of a table are dealt to their replicas in the gateway's region, the oldest shard first, each to the store that has
 //! the fewest so far. Leases play no part, and a shard that is split off comes last. So all gateways of a region choose alike, and
-//! go on doing so: a store's column cache stays of use.
+//! go on doing so: a store's column cache stays of use. Drained stores get none.
 
 use super::asking::{Shared, Target};
 use super::scans::within;
@@ -30,7 +30,9 @@ impl Shared {
         }
         let shards = Vec::from_iter(routes.iter().map(|route| route.shard));
         let ends = shards.iter().map(|shard| within(rows, shard).end);
-        ends.zip(deal(&shards, is_near)).collect()
+        let drained = self.geography.drained.load();
+        let may_scan = |store| is_near(store) && !drained.contains(&store);
+        ends.zip(deal(&shards, may_scan)).collect()
     }
 
     /// See [`crate::kv::Shards::catch_up_to_scan`]. The replica bounds the wait.
@@ -62,14 +64,14 @@ impl Shared {
     }
 }
 
-/// A store for each shard that has a near replica.
-fn deal(shards: &[&ShardDescriptor], is_near: impl Fn(StoreId) -> bool) -> Vec<Option<StoreId>> {
+/// A store for each shard that has a replica that may scan.
+fn deal(shards: &[&ShardDescriptor], may_scan: impl Fn(StoreId) -> bool) -> Vec<Option<StoreId>> {
     let by_age = BTreeMap::from_iter(shards.iter().enumerate().map(|(place, it)| (it.id, place)));
     let mut counts = BTreeMap::<StoreId, usize>::new();
     let mut dealt = vec![None; shards.len()];
     for (id, place) in by_age {
         let stores = shards[place].replicas.iter().map(|replica| replica.store);
-        let mut stores = Vec::from_iter(stores.filter(|store| is_near(*store)));
+        let mut stores = Vec::from_iter(stores.filter(|store| may_scan(*store)));
         stores.sort_unstable();
         // Or the first shard of every table would go to the same store.
         let turn = id.0 as usize % stores.len().max(1);
