@@ -12,9 +12,7 @@ use datafusion::common::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_plan::repartition::RepartitionExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::{
-    ExecutionPlanProperties, PlanProperties, replace_children_if_necessary,
-};
+use datafusion::physical_plan::{ExecutionPlanProperties, replace_children_if_necessary};
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -90,10 +88,6 @@ impl BuildSide {
 impl Passing for BuildSide {
     const NAME: &'static str = "BroadcastExec";
     const KEEPS_ORDER: bool = true;
-
-    fn properties(&self, input: &Plan) -> Arc<PlanProperties> {
-        Arc::clone(input.properties())
-    }
 
     fn execute(
         &self,

@@ -27,9 +27,9 @@ use crate::query::scan::PAGE_ROWS;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::common::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_plan::ExecutionPlanProperties;
 use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::{ExecutionPlanProperties, PlanProperties};
 use futures::future::{Either, select};
 use futures::stream::Fuse;
 use futures::{StreamExt, stream};
@@ -132,10 +132,6 @@ pub(super) struct JoinedAtNodes(pub Arc<Tail>);
 
 impl Passing for JoinedAtNodes {
     const NAME: &'static str = "JoinedAtNodesExec";
-
-    fn properties(&self, input: &Plan) -> Arc<PlanProperties> {
-        Arc::clone(input.properties())
-    }
 
     fn execute(
         &self,

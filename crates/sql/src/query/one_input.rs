@@ -19,7 +19,10 @@ pub(crate) trait Passing: Clone + fmt::Debug + Send + Sync + 'static {
         None
     }
 
-    fn properties(&self, input: &Arc<dyn ExecutionPlan>) -> Arc<PlanProperties>;
+    /// A step that changes the order or the partitions has to say so here.
+    fn properties(&self, input: &Arc<dyn ExecutionPlan>) -> Arc<PlanProperties> {
+        Arc::clone(input.properties())
+    }
 
     fn execute(
         &self,

@@ -7,8 +7,8 @@ use crate::query::one_input::{OneInput, Passing};
 use datafusion::common::Result;
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_plan::replace_children_if_necessary;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::{PlanProperties, replace_children_if_necessary};
 use futures::StreamExt;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
@@ -98,10 +98,6 @@ impl Counter {
 impl Passing for Counter {
     const NAME: &'static str = "CountedExec";
     const KEEPS_ORDER: bool = true;
-
-    fn properties(&self, input: &Plan) -> Arc<PlanProperties> {
-        Arc::clone(input.properties())
-    }
 
     fn execute(
         &self,

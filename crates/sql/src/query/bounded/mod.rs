@@ -27,7 +27,7 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMergeExec;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
-use datafusion::physical_plan::{ExecutionPlan, PlanProperties, replace_children_if_necessary};
+use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
 use futures::{TryStreamExt, stream};
 use std::sync::Arc;
 use widths::Widths;
@@ -153,10 +153,6 @@ struct Batched {
 impl Passing for Batched {
     const NAME: &'static str = "BatchedExec";
     const KEEPS_ORDER: bool = true;
-
-    fn properties(&self, input: &Plan) -> Arc<PlanProperties> {
-        Arc::clone(input.properties())
-    }
 
     fn execute(
         &self,

@@ -6,8 +6,8 @@ use datafusion::arrow::array::{Array, RecordBatch};
 use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::{ExecutionPlan, PlanProperties};
 use futures::future::select;
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
@@ -132,10 +132,6 @@ pub(super) struct CollectKeys(pub Arc<[(usize, Arc<JoinKeys>)]>);
 impl Passing for CollectKeys {
     const NAME: &'static str = "CollectKeysExec";
     const KEEPS_ORDER: bool = true;
-
-    fn properties(&self, input: &Arc<dyn ExecutionPlan>) -> Arc<PlanProperties> {
-        Arc::clone(input.properties())
-    }
 
     fn execute(
         &self,

@@ -8,8 +8,8 @@ use datafusion::arrow::compute::filter_record_batch;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::common::Result;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
-use datafusion::physical_plan::{ExecutionPlan, PlanProperties};
 use futures::StreamExt;
 use std::fmt;
 use std::sync::Arc;
@@ -96,10 +96,6 @@ pub(super) struct WholeGroups(pub KeyFilter);
 impl Passing for WholeGroups {
     const NAME: &'static str = "WholeGroupsExec";
     const KEEPS_ORDER: bool = true;
-
-    fn properties(&self, input: &Arc<dyn ExecutionPlan>) -> Arc<PlanProperties> {
-        Arc::clone(input.properties())
-    }
 
     fn execute(
         &self,
