@@ -12,7 +12,7 @@ use crate::catalog::store;
 use crate::catalog::temporary_ids::TemporaryIds;
 use crate::cluster::{ClusterActions, ClusterStatus};
 use crate::context::ReadView;
-use crate::cross_shard::SliceService;
+use crate::cross_shard::{SilentNodes, SliceService};
 use crate::ddl::cleanup;
 use crate::functions::Registry;
 use crate::jobs::Jobs;
@@ -173,6 +173,8 @@ pub struct Instance {
     pub(crate) foreign_snapshots: ForeignSnapshots,
     /// The slices of queries that this node runs for other gateways.
     pub(crate) slices: SliceService,
+    /// The nodes to which this one sends no slices for now.
+    pub(crate) silent_nodes: SilentNodes,
     pub(crate) hub: Arc<Hub>,
     pub(crate) monitor: Monitor,
     settings: Vec<(String, String)>,
@@ -255,6 +257,7 @@ impl Instance {
             settled: Settled::default(),
             foreign_snapshots: ForeignSnapshots::default(),
             slices: SliceService::new(options.parallelism),
+            silent_nodes: SilentNodes::default(),
             hub: Hub::new(coordinator.clone(), env.clone()),
             monitor: Monitor::new(env.clock.wall_micros()),
             settings: options.settings,

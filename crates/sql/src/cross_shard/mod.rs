@@ -61,6 +61,7 @@ pub(crate) use exec::SpreadExec;
 pub(crate) use placement::{Placement, place};
 pub(crate) use pushdown::PushToNodes;
 pub(crate) use service::{SliceService, apart};
+pub(crate) use silence::SilentNodes;
 pub(crate) use slice::Quota;
 
 type Plan = std::sync::Arc<dyn datafusion::physical_plan::ExecutionPlan>;

@@ -3,7 +3,6 @@
 //! A slice runs where statements compute, within the node's memory for queries, in a context that has the statement's snapshot
 //! and settings and no session. Whatever goes wrong, the answer is empty, and the gateway runs the slice itself.
 
-use super::silence::SilentNodes;
 use super::wire::{self, Request, Settings};
 use crate::access::Authority;
 use crate::catalog::descriptor::ObjectId;
@@ -30,12 +29,11 @@ const SLICES_PER_CORE: usize = 4;
 /// A slice is broken off after this time, its wait included: a single page may take long, and its gateway may be gone.
 const MAX_TIME: Duration = Duration::from_secs(20);
 
-/// The slices that a node runs for others, and the nodes that run none for it.
+/// The slices that a node runs for others.
 pub(crate) struct SliceService {
     turns: Semaphore,
     /// By the ids that their gateways chose. The transport bounds the number of calls.
     running: Mutex<BTreeMap<u64, CancelToken>>,
-    pub(super) silent: SilentNodes,
 }
 
 impl SliceService {
@@ -43,7 +41,6 @@ impl SliceService {
         SliceService {
             turns: Semaphore::new(cores.max(1) * SLICES_PER_CORE),
             running: Mutex::default(),
-            silent: SilentNodes::default(),
         }
     }
 

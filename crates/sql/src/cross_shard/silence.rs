@@ -16,7 +16,7 @@ const PASSED_OVER: Duration = Duration::from_secs(10);
 
 /// Until when each is passed over, by the monotonic clock.
 #[derive(Default)]
-pub(super) struct SilentNodes(Mutex<BTreeMap<StoreId, u64>>);
+pub(crate) struct SilentNodes(Mutex<BTreeMap<StoreId, u64>>);
 
 impl Instance {
     /// Ends when the node has stopped answering.
@@ -29,14 +29,14 @@ impl Instance {
             }
             if !self.peer_answers(node).await {
                 let until = clock.monotonic_nanos() + PASSED_OVER.as_nanos() as u64;
-                self.slices.silent.0.lock().insert(node, until);
+                self.silent_nodes.0.lock().insert(node, until);
                 return;
             }
         }
     }
 
     pub(super) fn is_silent(&self, node: StoreId) -> bool {
-        let until = self.slices.silent.0.lock().get(&node).copied();
+        let until = self.silent_nodes.0.lock().get(&node).copied();
         until.is_some_and(|it| self.env.clock.monotonic_nanos() < it)
     }
 }
