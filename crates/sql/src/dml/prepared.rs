@@ -1,133 +1,36 @@
 //! A table made ready for writing: its expressions compiled, its keys laid out.
 
+mod foreign_keys;
+mod values;
+
+pub(crate) use foreign_keys::path_to_key;
+pub use foreign_keys::{Incoming, Outgoing};
+pub use values::{
+    Assigned, ColumnDefault, assigned, compile_over, parse_expression, remaining_cast,
+    sequence_value, type_mismatch,
+};
+
 use super::key_types::Link;
 use super::routing::{Place, Routing};
 use super::successor::Successor;
 use super::triggers::PreparedTrigger;
 use super::writer::same_values;
-use crate::catalog::descriptor::{ForeignKey, IndexKey, ObjectId, Table};
+use crate::catalog::descriptor::{IndexKey, Table};
 use crate::context::StatementContext;
-use crate::direct::access::AccessPath;
-use crate::direct::derived::Definitions;
-use crate::direct::{Input, Scalar, convert};
-use crate::functions::arithmetic::{integer_out_of_range, smallint_out_of_range};
-use crate::functions::comparison::Comparison;
+use crate::direct::{Input, Scalar};
 use crate::functions::session::next_value;
-use crate::query::apart::value_apart;
-use crate::query::casts::CastUdf;
 use crate::query::coerce::CastContext;
 use crate::query::planner::Planner;
 use crate::replicated::States;
 use crate::table_codec::{Access, Entries, IndexEntryKey, TableCodec, writer_lock_key};
 use crate::waiting::settled;
 use datafusion::common::DFSchema;
+use foreign_keys::incoming_keys;
 use sqlparser::ast;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use txn::kv::LockMode;
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
-
-/// An expression whose value goes into a column.
-#[derive(Clone)]
-pub struct Assigned {
-    scalar: Scalar,
-    /// What is left to do for the column's length or precision.
-    cast: Option<Arc<CastUdf>>,
-    /// It has calls that are to be waited for.
-    waits: bool,
-    /// One value may take long to compute.
-    may_take_long: bool,
-}
-
-impl Assigned {
-    /// The value for a row, which may have to be waited for.
-    pub async fn value(
-        &self,
-        row: &[Datum],
-        params: &[Datum],
-        ctx: &StatementContext,
-    ) -> Result<Datum> {
-        if self.waits {
-            return settled(ctx, |ctx| self.eval(row, params, ctx)).await;
-        }
-        if self.may_take_long && self.scalar.makes_large_value(params) {
-            let (value, row, params) = (self.clone(), row.to_vec(), params.to_vec());
-            let apart = value_apart(ctx, move |ctx| value.eval(&row, &params, ctx));
-            return Box::pin(apart).await;
-        }
-        self.eval(row, params, ctx)
-    }
-
-    /// Computes its constant parts for one execution, unless they may read settings: a trigger can change those between rows.
-    pub fn fold(&mut self, params: &[Datum], ctx: &StatementContext) {
-        let may_read_settings = self.scalar.any(&mut |part| match part {
-            Scalar::Call { function, .. } => {
-                function.name == "current_setting"
-                    || function.callee.is_some()
-                        && function.volatility != crate::functions::Volatility::Immutable
-            }
-            _ => false,
-        });
-        if !(self.waits
-            || may_read_settings
-            || self.may_take_long && self.scalar.makes_large_value(params))
-        {
-            self.scalar = self.scalar.with_constants(params, ctx);
-        }
-    }
-
-    /// The value that a row will get, if it is harmless and cheap to compute it twice.
-    pub fn foreseen(
-        &self,
-        row: &[Datum],
-        params: &[Datum],
-        ctx: &StatementContext,
-    ) -> Option<Datum> {
-        let is_plain = !(self.waits || self.may_take_long || self.scalar.is_volatile());
-        is_plain.then(|| self.eval(row, params, ctx).ok())?
-    }
-
-    fn eval(&self, row: &[Datum], params: &[Datum], ctx: &StatementContext) -> Result<Datum> {
-        let value = self.scalar.eval(row, params, ctx)?;
-        match &self.cast {
-            Some(cast) => convert(value, cast, ctx),
-            None => Ok(value),
-        }
-    }
-
-    pub fn scalar(&self) -> &Scalar {
-        &self.scalar
-    }
-
-    pub fn null() -> Assigned {
-        Assigned {
-            scalar: Scalar::Constant(Datum::Null),
-            cast: None,
-            waits: false,
-            may_take_long: false,
-        }
-    }
-}
-
-/// What a column gets when the statement says nothing of it.
-#[derive(Clone)]
-pub enum ColumnDefault {
-    Null,
-    Value(Assigned),
-    /// The next value of an identity column's sequence.
-    Sequence(ObjectId),
-    /// The gateway's region, for the region column.
-    Region(Datum),
-}
-
-/// A sequence's value in a column of an integer type.
-pub fn sequence_value(value: i64, sql_type: &SqlType) -> Result<Datum> {
-    Ok(match sql_type {
-        SqlType::Int2 => Datum::Int2(value.try_into().map_err(|_| smallint_out_of_range())?),
-        SqlType::Int4 => Datum::Int4(value.try_into().map_err(|_| integer_out_of_range())?),
-        _ => Datum::Int8(value),
-    })
-}
 
 pub struct PreparedIndex {
     /// One for each index column, over the table's columns by position.
@@ -136,62 +39,6 @@ pub struct PreparedIndex {
     /// The positions that these read.
     pub reads: Vec<usize>,
     pub excluder: Option<super::exclusion::Excluder>,
-}
-
-/// A foreign key of this table, with the way to the row it points to. The key's values are the
-/// path's parameters.
-pub struct Outgoing {
-    pub key: ForeignKey,
-    pub parent: Arc<Table>,
-    pub path: AccessPath,
-    /// Of a partitioned parent: the way to a leaf, and the path in each.
-    pub partitions: Option<(Routing, BTreeMap<ObjectId, AccessPath>)>,
-    /// The path takes other values than the child has: see `Link::in_parent`. Or one row does not settle it, as with PERIOD.
-    pub is_indirect: bool,
-}
-
-impl Outgoing {
-    /// Whether the key's values tell where the parent is stored.
-    pub fn is_by_primary_key(&self) -> bool {
-        let path = &self.path;
-        self.partitions.is_none()
-            && !self.key.has_period
-            && path.access == Access::Primary
-            && path.is_point()
-            && !path.codec.is_scattered(path.access)
-    }
-
-    /// [`AccessPath::primary_point`], unless the parent is partitioned.
-    pub fn primary_point(
-        &self,
-        values: &[Datum],
-        ctx: &StatementContext,
-    ) -> Option<Result<Option<Vec<u8>>>> {
-        self.partitions
-            .is_none()
-            .then(|| self.path.primary_point(values, ctx))?
-    }
-}
-
-/// A foreign key that points to this table, with the way to the rows that have it.
-pub struct Incoming {
-    pub key: ForeignKey,
-    pub child: Arc<Table>,
-    /// The child, or the partitioned table from which that has the key. SET DEFAULT takes its defaults.
-    pub declaring: Arc<Table>,
-    parent: Arc<Table>,
-    /// Its parameters are those of `Link::in_child`.
-    pub path: AccessPath,
-}
-
-impl Incoming {
-    pub fn link(&self) -> Link<'_> {
-        Link {
-            key: &self.key,
-            child: &self.child,
-            parent: &self.parent,
-        }
-    }
 }
 
 pub struct Prepared {
@@ -227,81 +74,6 @@ pub struct Prepared {
     pub is_view: bool,
     /// Generated columns, checks or indexes call routines that need the session.
     pub waits: bool,
-}
-
-/// An expression from the catalog's text.
-pub fn parse_expression(text: &str) -> Result<ast::Expr> {
-    syntax::expression(text)
-        .map_err(|error| Error::internal(format!("stored expression {text}: {error}")))
-}
-
-/// The scalar of an expression over a table's columns by position. `None` if it needs a query.
-pub fn compile_over(
-    planner: &Planner<'_>,
-    expr: &ast::Expr,
-    schema: &DFSchema,
-    places: &[usize],
-    declared: &mut Vec<Option<SqlType>>,
-) -> Result<Option<(Scalar, SqlType)>> {
-    let (expr, sql_type) = planner.typed_scalar(expr, schema, None, declared)?;
-    let input = Input {
-        schema,
-        places: Some(places),
-    };
-    Ok(Scalar::compile(&expr, &input).map(|scalar| (scalar, sql_type)))
-}
-
-/// A value for `column`, with PostgreSQL's error if its type does not fit. `None` if it needs a query.
-pub fn assigned(
-    planner: &Planner<'_>,
-    expr: &ast::Expr,
-    column: &crate::catalog::descriptor::Column,
-    schema: &DFSchema,
-    places: &[usize],
-    declared: &mut Vec<Option<SqlType>>,
-) -> Result<Option<Assigned>> {
-    let target = &column.sql_type;
-    let (expr, sql_type) = planner.typed_scalar(
-        expr,
-        schema,
-        Some((target, CastContext::Assignment)),
-        declared,
-    )?;
-    if !sql_type.same_base(target) {
-        return Err(type_mismatch(&column.name, target, &sql_type));
-    }
-    let input = Input {
-        schema,
-        places: Some(places),
-    };
-    Ok(Scalar::compile(&expr, &input).map(|scalar| Assigned {
-        waits: scalar.waits(),
-        may_take_long: scalar.may_take_long(),
-        scalar,
-        cast: remaining_cast(&sql_type, target),
-    }))
-}
-
-/// The conversion between types of one base that differ in their modifier.
-pub fn remaining_cast(from: &SqlType, to: &SqlType) -> Option<Arc<CastUdf>> {
-    if from == to || to.typmod() == -1 && from.same_base(to) {
-        return None;
-    }
-    Some(Arc::new(CastUdf::new(from.clone(), to.clone(), false)))
-}
-
-/// postgres.js knows this error by the routine, and prepares anew: the column's type may have changed.
-pub fn type_mismatch(column: &str, target: &SqlType, found: &SqlType) -> Error {
-    Error::new(
-        SqlState::DATATYPE_MISMATCH,
-        format!(
-            "column \"{column}\" is of type {} but expression is of type {}",
-            target.bare_name(),
-            found.bare_name()
-        ),
-    )
-    .hint("You will need to rewrite or cast the expression.")
-    .routine("transformAssignedExpr")
 }
 
 fn needs_no_query<T>(compiled: Option<T>, what: &str) -> Result<T> {
@@ -447,7 +219,7 @@ impl Prepared {
             .flat_map(|it| it.values.iter().chain(&it.predicate));
         let mut own = of_indexes
             .chain(checks.iter().map(|(_, it)| it))
-            .chain(generated.iter().map(|(_, it)| &it.scalar));
+            .chain(generated.iter().map(|(_, it)| it.scalar()));
         Ok(Prepared {
             waits: own.any(Scalar::waits) || domains.iter().any(|(_, rules)| rules.waits()),
             triggers: PreparedTrigger::all(planner, table)?,
@@ -706,99 +478,4 @@ impl Prepared {
             !is_generated && same_values(old, new, &[position])
         })
     }
-}
-
-/// The foreign keys that refer to a table's rows, also by a table above it. Partitioned tables have no rows on either side.
-fn incoming_keys(planner: &Planner<'_>, table: &Arc<Table>) -> Result<Vec<Incoming>> {
-    let (catalog, mut incoming) = (planner.catalog, Vec::new());
-    if table.triggers_disabled || table.partitioning.is_some() {
-        return Ok(incoming);
-    }
-    for referenced in catalog.with_ancestors(table) {
-        let children = catalog.referencing_tables(referenced.oid);
-        for child in children.filter(|it| it.partitioning.is_none()) {
-            for key in child
-                .foreign_keys
-                .iter()
-                .filter(|key| key.referenced_table == referenced.oid && !key.not_enforced)
-            {
-                let mut path = path_by_columns(planner, key, child, &key.columns, |number| {
-                    &referenced.columns[key.referenced_columns[number]].sql_type
-                })?;
-                if path.residual.is_some() && !key.has_period {
-                    // The index of a reference that few rows have often leaves out its NULLs.
-                    path = path.or_derived(Definitions::of(planner, child), &[]);
-                }
-                incoming.push(Incoming {
-                    key: ForeignKey {
-                        referenced_columns: table.positions_of(referenced, &key.referenced_columns),
-                        ..key.clone()
-                    },
-                    child: child.clone(),
-                    declaring: Arc::clone(catalog.declaring(child, key.oid)),
-                    parent: Arc::clone(table),
-                    path,
-                });
-            }
-        }
-    }
-    Ok(incoming)
-}
-
-/// The way to the rows that a foreign key refers to, in a table that has its columns at these positions.
-pub(crate) fn path_to_key(
-    planner: &Planner<'_>,
-    key: &ForeignKey,
-    table: &Arc<Table>,
-    columns: &[usize],
-) -> Result<AccessPath> {
-    path_by_columns(planner, key, table, columns, |number| {
-        &table.columns[columns[number]].sql_type
-    })
-}
-
-/// The way to rows by equality of these columns, whose values are the parameters. `key_type` gives the type of the nth column
-/// that is referred to. A period only has to overlap.
-fn path_by_columns<'t>(
-    planner: &Planner<'_>,
-    key: &ForeignKey,
-    table: &Arc<Table>,
-    columns: &[usize],
-    key_type: impl Fn(usize) -> &'t SqlType,
-) -> Result<AccessPath> {
-    let codec = Arc::new(TableCodec::new(table.clone())?);
-    let equal = columns.len() - usize::from(key.has_period);
-    let mut terms: Vec<Scalar> = columns[..equal]
-        .iter()
-        .enumerate()
-        .map(|(number, position)| {
-            let is_padded = matches!(table.columns[*position].sql_type, SqlType::Char(_));
-            let blank_padded = is_padded || matches!(key_type(number), SqlType::Char(_));
-            let equal = Scalar::Compare {
-                comparison: Comparison::Eq,
-                blank_padded,
-                left: Box::new(Scalar::Column(*position)),
-                right: Box::new(Scalar::Parameter(number)),
-            };
-            match blank_padded && !is_padded {
-                // No index is to be taken: texts that differ in their trailing spaces lie apart there.
-                true => Scalar::Is {
-                    truth: crate::direct::scalar::Truth::True,
-                    negated: false,
-                    operand: Box::new(equal),
-                },
-                false => equal,
-            }
-        })
-        .collect();
-    if let Some(period) = columns.get(equal) {
-        terms.push(super::periods::overlaps(planner, table, *period, equal)?);
-        return Ok(AccessPath::choose(codec, Some(Scalar::And(terms)), &[]).or_probing(columns));
-    }
-    let condition = if terms.len() == 1 {
-        terms.into_iter().next()
-    } else {
-        Some(Scalar::And(terms))
-    };
-    Ok(AccessPath::choose(codec, condition, &[]))
 }
