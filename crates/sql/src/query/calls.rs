@@ -354,6 +354,7 @@ impl Binder<'_> {
         };
         if let [argument] = arguments.as_slice()
             && (overloads.is_empty()
+                || name == "bit"
                 || reads_shape(argument)
                 || argument.is_unknown() && name.ends_with("multirange"))
             && let Ok(to) = SqlType::from_internal_name(name)

@@ -57,7 +57,7 @@ pub(crate) fn function(name: &str) -> Option<Error> {
 const CALLS: &[(&str, usize, Option<&str>)] = &[
     ("bit_and bit_or bit_xor", 1, Some("bit")),
     (
-        "bit interval like numeric time timestamp timestamptz timetz xmlexists",
+        "interval like numeric time timestamp timestamptz timetz xmlexists",
         2,
         None,
     ),

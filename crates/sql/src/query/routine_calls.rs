@@ -519,8 +519,12 @@ impl Binder<'_> {
         }
         let is_immutable =
             [binder.volatility, volatility(&body.expr)] == [Volatility::Immutable; 2];
-        let bound = variables.renumbered(body.expr)?;
-        let compiled = without_rows(&bound).filter(|it| !it.waits())?;
+        let bound = variables.renumbered(body.expr.clone());
+        let compiled = match &bound {
+            Some(bound) => without_rows(bound),
+            None => variables.in_place(&without_rows(&body.expr)?),
+        };
+        let compiled = compiled.filter(|it| !it.waits())?;
         Some(Inlined {
             bound,
             compiled,

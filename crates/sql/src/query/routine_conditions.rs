@@ -22,7 +22,8 @@ const MAX_PARTS: usize = 200;
 
 /// The body of a function that is one expression. Its parameters are the function's.
 pub(super) struct Inlined {
-    pub bound: Expr,
+    /// `None`: it reads fields of them.
+    pub bound: Option<Expr>,
     pub compiled: Scalar,
     pub is_immutable: bool,
 }
@@ -35,6 +36,7 @@ impl Inlined {
         arguments: &[Typed],
         is_in_routine: bool,
     ) -> Option<Typed> {
+        let bound = self.bound.as_ref()?;
         let reads_rows = |it: &Typed| it.expr.any_column_refs() || it.expr.contains_outer();
         let fits = |(at, it): (usize, &Typed)| {
             callee.types.get(at) == Some(&it.ty)
@@ -43,14 +45,14 @@ impl Inlined {
                     .compiled
                     .any(&mut |part| matches!(part, Scalar::Parameter(own) if *own == at))
         };
-        if !(self.is_condition(callee)
+        if !(self.is_condition(bound, callee)
             && (is_in_routine || arguments.iter().any(reads_rows))
             && arguments.iter().enumerate().all(fits))
         {
             return None;
         }
         let mut is_whole = true;
-        let placed = self.bound.clone().transform_up(|part| {
+        let placed = bound.clone().transform_up(|part| {
             let Expr::Placeholder(own) = &part else {
                 return Ok(Transformed::no(part));
             };
@@ -63,7 +65,7 @@ impl Inlined {
         (is_whole && is_small(&placed)).then(|| Typed::new(placed, SqlType::Bool))
     }
 
-    fn is_condition(&self, callee: &Callee) -> bool {
+    fn is_condition(&self, bound: &Expr, callee: &Callee) -> bool {
         // A function that is IMMUTABLE by its word alone is there to hide its body from an index.
         let is_as_declared =
             self.is_immutable || callee.routine.volatility != Volatility::Immutable;
@@ -79,8 +81,8 @@ impl Inlined {
             && !may_have_guard(&self.compiled)
             && !matches!(self.compiled, Scalar::Parameter(_) | Scalar::Constant(_))
             && (!callee.routine.strict || is_strict(&self.compiled))
-            && volatility(&self.bound) != Volatility::Volatile
-            && is_small(&self.bound)
+            && volatility(bound) != Volatility::Volatile
+            && is_small(bound)
     }
 }
 

@@ -205,11 +205,6 @@ impl Binder<'_> {
                     (Passed::AsArray, arg)
                 }
                 ast::FunctionArg::Named { name, arg, .. } => (Passed::ByName(fold(name)), arg),
-                _ if matches!(passed.last(), Some(Passed::ByName(_))) => {
-                    return Err(Error::syntax(
-                        "positional argument cannot follow named argument",
-                    ));
-                }
                 ast::FunctionArg::Unnamed(arg) | ast::FunctionArg::ExprNamed { arg, .. } => {
                     (Passed::ByPosition, arg)
                 }
@@ -223,6 +218,11 @@ impl Binder<'_> {
                     continue;
                 }
                 value = self.expr(&ast::Expr::value(ast::Value::Null), site)?;
+            }
+            if let (Some(Passed::ByName(_)), Passed::ByPosition) = (passed.last(), &how) {
+                return Err(Error::syntax(
+                    "positional argument cannot follow named argument",
+                ));
             }
             passed.push(how);
             values.push(value);

@@ -11,6 +11,7 @@ mod ciphers;
 mod citext;
 mod crypto;
 mod cube;
+mod distances;
 mod earth;
 mod fuzzy;
 mod hstore;
@@ -66,7 +67,7 @@ pub const AVAILABLE: &[Available] = &[
         version: "1.8",
         comment: "support for indexing common datatypes in GiST",
         refused: "",
-        register: |_| {},
+        register: distances::register,
     },
     Available {
         name: "citext",
@@ -264,8 +265,10 @@ impl Available {
     }
 
     pub fn has_operators(&self) -> bool {
-        matches!(self.name, "earthdistance" | "intarray" | "pg_trgm")
-            || types::packed::Kind::by_name(self.name).is_some()
+        matches!(
+            self.name,
+            "btree_gist" | "earthdistance" | "intarray" | "pg_trgm"
+        ) || types::packed::Kind::by_name(self.name).is_some()
     }
 
     /// Whether PostgreSQL's has a function of this name, also one that only serves its types, operators and indexes.

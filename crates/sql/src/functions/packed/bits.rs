@@ -2,11 +2,23 @@
 
 use crate::functions::define::*;
 use crate::functions::typed::typed;
-use types::packed::bits::Bits;
-use types::{Error, Result, SqlState};
+use crate::query::casts::cast_datum;
+use types::packed::bits::{BIT, Bits};
+use types::{Datum, Error, Result, SqlState, SqlType};
 
 pub(super) fn register(d: &mut Definitions<'_>) {
     operators(d);
+    d.strict_all(
+        &["bit(int4, int4) bit", "bit(int8, int4) bit"],
+        |ctx, args| {
+            let from = match args[0] {
+                Datum::Int4(_) => SqlType::Int4,
+                _ => SqlType::Int8,
+            };
+            let to = BIT.declared(&[int4(args, 1)?.max(1).into()])?;
+            cast_datum(&args[0], &from, &to, true, &format_context(ctx), ctx)
+        },
+    );
     d.strict(
         "position(bit, bit) int4",
         typed!(|a: Bits, b: Bits| (0..a.bits.len())
