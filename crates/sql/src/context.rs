@@ -510,6 +510,10 @@ pub trait SessionEffects: Send + Sync {
     fn shown_setting(&self, name: &str) -> Option<String> {
         self.setting(name)
     }
+
+    /// Brings a statement's copy of the settings up to date.
+    fn renew(&self, _copy: &mut ExprSettings) {}
+
     /// `set_config`. Without a value it resets.
     fn set_setting(&self, name: &str, value: Option<&str>, local: bool) -> Result<String>;
 }

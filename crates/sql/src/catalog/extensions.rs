@@ -126,9 +126,20 @@ impl Catalog {
         self.extension_by_name(database, Kind::by_name(name)?.extension?)
     }
 
-    /// The type that a definition's text has with this name and object id.
-    pub fn kept_type(&self, name: &str, oid: ObjectId) -> Option<Arc<NamedType>> {
-        let of_extension = Kind::by_name(name).and_then(|_| self.extension(oid)?.type_named(name));
+    /// The type that a definition's text has with this name and object id. That of an extension has the extension's id in stored
+    /// texts, and its own in those of catalogs.
+    pub fn kept_type(
+        &self,
+        database: ObjectId,
+        name: &str,
+        oid: ObjectId,
+    ) -> Option<Arc<NamedType>> {
+        let of_extension = Kind::by_name(name).and_then(|_| {
+            let extension = self.extension(oid);
+            extension
+                .or_else(|| self.extension_of_type(database, oid))?
+                .type_named(name)
+        });
         of_extension.or_else(|| self.any_type(oid))
     }
 

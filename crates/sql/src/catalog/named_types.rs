@@ -3,7 +3,9 @@
 use super::Catalog;
 use super::descriptor::*;
 use super::lookups::Key;
-use super::row_types::{DERIVED_ID_STEP, relation_of_rows, row_type_oid};
+use super::row_types::{
+    DERIVED_ID_STEP, built_in_row_type, relation_of_rows, row_type_of_catalog, row_type_oid,
+};
 use crate::context::ExprSettings;
 use std::sync::Arc;
 use types::SqlType;
@@ -58,12 +60,11 @@ impl Catalog {
         schema: Option<&str>,
         name: &str,
     ) -> Option<SqlType> {
-        let find = |name: &str| self.resolve_type(database, search_path, schema, name);
-        if let Some(found) = find(name) {
-            return Some(found.sql_type.clone());
-        }
-        let element = find(name.strip_prefix('_')?)?;
-        Some(SqlType::array_of(element.sql_type.clone()))
+        let find = |name: &str| match self.resolve_type(database, search_path, schema, name) {
+            Some(found) => Some(found.sql_type.clone()),
+            None => row_type_of_catalog(schema, name),
+        };
+        find(name).or_else(|| find(name.strip_prefix('_')?).map(SqlType::array_of))
     }
 
     /// The type with this object id and modifier, built in or not.
@@ -71,7 +72,9 @@ impl Catalog {
         if let Some(built_in) = SqlType::from_oid_typmod(oid, modifier) {
             return Some(built_in);
         }
-        let (named, is_array) = self.user_type(oid)?;
+        let Some((named, is_array)) = self.user_type(oid) else {
+            return built_in_row_type(oid);
+        };
         let own = named.sql_type.clone();
         Some(if is_array {
             SqlType::array_of(own)

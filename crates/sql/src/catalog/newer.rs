@@ -119,6 +119,9 @@ fn has_rows(sql_type: &SqlType) -> bool {
 
 fn newer_type(sql_type: &SqlType) -> Option<&'static str> {
     match sql_type.without_array() {
+        SqlType::Composite(row) if super::row_types::built_in_row_type(row.oid()).is_some() => {
+            Some("the row type of a system catalog")
+        }
         SqlType::Composite(row) => row.field_types().find_map(newer_type),
         SqlType::Interval(Some(modifier)) => {
             modifier.fields().map(|_| "an interval type with fields")

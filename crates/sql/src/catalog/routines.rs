@@ -283,7 +283,7 @@ impl Catalog {
             pseudo::TRIGGER => Some(SqlType::Record),
             pseudo::EVENT_TRIGGER => Some(SqlType::Void),
             _ if pseudo::is_polymorphic(oid) => call.and_then(|call| call.type_for(oid)),
-            _ => (self.sql_type(oid, -1)).or_else(|| super::row_types::built_in_row_type(oid)),
+            _ => self.sql_type(oid, -1),
         };
         found.ok_or_else(|| {
             Error::new(

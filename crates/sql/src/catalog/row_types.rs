@@ -68,8 +68,11 @@ impl View {
     }
 }
 
-/// The row type of a system catalog or view, by its object id. Only routines can have one.
+/// The row type of a system catalog or view, or its array, by its object id. No table can hold one.
 pub fn built_in_row_type(oid: ObjectId) -> Option<SqlType> {
+    if oid / DERIVED_ID_STEP == 2 {
+        return built_in_row_type(oid - DERIVED_ID_STEP).map(SqlType::array_of);
+    }
     let tables = crate::pg_catalog::virtual_tables();
     let relation = tables.by_oid(oid.checked_sub(DERIVED_ID_STEP)?)?;
     let fields = relation

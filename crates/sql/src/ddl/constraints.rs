@@ -614,15 +614,22 @@ pub fn parse_expression(text: &str) -> Result<Expr> {
 
 /// Positions of the table's columns that an expression names.
 pub fn columns_used(table: &Table, expr: &Expr) -> BTreeSet<usize> {
-    let mut used = BTreeSet::new();
+    columns_in_order(table, expr).into_iter().collect()
+}
+
+/// The same in the order in which it first names them.
+pub fn columns_in_order(table: &Table, expr: &Expr) -> Vec<usize> {
+    let mut used = Vec::new();
     let _ = syntax::walk::expressions(expr, |part| {
         let name = match part {
             Expr::Identifier(name) => Some(name),
             Expr::CompoundIdentifier(parts) => parts.last(),
             _ => None,
         };
-        if let Some(position) = name.and_then(|name| table.column_position(&ident(name))) {
-            used.insert(position);
+        if let Some(position) = name.and_then(|name| table.column_position(&ident(name)))
+            && !used.contains(&position)
+        {
+            used.push(position);
         }
         ControlFlow::<()>::Continue(())
     });

@@ -110,7 +110,7 @@ mod view_text;
 
 pub(crate) use beside_writers::treats_rows_alike;
 pub(crate) use constraints::has_subquery;
-pub use constraints::{columns_used, parse_expression};
+pub use constraints::{columns_in_order, columns_used, parse_expression};
 pub use context::DdlContext;
 pub(crate) use index::columns_needed;
 pub use index::{Rebuild, rebuild_indexes};

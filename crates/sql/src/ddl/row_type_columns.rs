@@ -100,6 +100,11 @@ pub(crate) fn check_fields(d: &DdlContext<'_>) -> Result<()> {
 /// Of the type of a column, an attribute or a domain.
 fn check_held(catalog: &Catalog, sql_type: &SqlType) -> Result<()> {
     for held in relations_within(sql_type) {
+        if crate::pg_catalog::virtual_tables().by_oid(held).is_some() {
+            return Err(Error::unsupported(
+                "a column of a system catalog's row type",
+            ));
+        }
         if catalog.view(held).is_some() {
             return Err(Error::unsupported("a column of a view's row type"));
         }

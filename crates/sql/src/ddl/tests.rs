@@ -351,13 +351,10 @@ async fn tables_with_everything_come_back_after_a_restart() {
         key.as_deref(),
         Some("FOREIGN KEY (c_id) REFERENCES c(id) ON DELETE CASCADE")
     );
+    let stored = c.columns[0].default.as_deref().unwrap();
+    let default = deparse::default_text(&catalog, stored, &SqlType::Int4);
     assert_eq!(
-        deparse::default_text(
-            &catalog,
-            &w.settings,
-            c.columns[0].default.as_deref().unwrap(),
-            &SqlType::Int4
-        ),
+        crate::query::type_names::shown(&default, &catalog, c.database, &w.settings.search_path),
         "nextval('c_id_seq'::regclass)"
     );
     w.check_durable().await;

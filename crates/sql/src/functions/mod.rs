@@ -118,7 +118,7 @@ impl ScalarFunction {
             return callee.evaluate(ctx, arguments);
         }
         if let Some(formula) = &self.formula {
-            return formula.body.eval(arguments, &[], ctx);
+            return formula.evaluate(arguments, ctx);
         }
         // Executors look at the token only every so many rows.
         if arguments.iter().any(crate::direct::scalar::is_large) {

@@ -183,14 +183,15 @@ pub fn default_oid(table: ObjectId, position: usize) -> ObjectId {
 
 /// A column's DEFAULT or generation expression as it is shown.
 pub fn default_shown(ctx: &StatementContext, table: &Table, column: &Column) -> Option<String> {
-    if let Some(generated) = &column.generated {
-        let shown = expression_text::shown(generated, Some(table));
-        return Some(with_types(ctx, &shown));
-    }
-    let text = column.default.as_ref()?;
-    let sql_type = &column.sql_type;
-    let shown = deparse::default_text(&ctx.catalog, &ctx.settings, text, sql_type);
-    Some(with_types(ctx, &shown))
+    default_kept(ctx, table, column).map(|it| with_types(ctx, &it))
+}
+
+/// The same for `pg_get_expr`, whose search path may be another than the statement's.
+fn default_kept(ctx: &StatementContext, table: &Table, column: &Column) -> Option<String> {
+    Some(match &column.generated {
+        Some(generated) => expression_text::shown(generated, Some(table)),
+        None => deparse::default_text(&ctx.catalog, column.default.as_ref()?, &column.sql_type),
+    })
 }
 
 pub fn pg_attrdef(ctx: &Listing<'_>) -> Result<Vec<Row>> {
@@ -200,12 +201,12 @@ pub fn pg_attrdef(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let views = Vec::from_iter(views.map(|it| it.as_target()));
     for table in ctx.tables().into_iter().map(|it| &**it).chain(&views) {
         for (position, column) in table.live_columns() {
-            if let Some(shown) = default_shown(ctx, table, column) {
+            if let Some(kept) = default_kept(ctx, table, column) {
                 out.push(&[
                     ("oid", oid(default_oid(table.oid, position))),
                     ("adrelid", oid(table.oid)),
                     ("adnum", int2(position + 1)),
-                    ("adbin", text(&shown)),
+                    ("adbin", text(&kept)),
                 ])?;
             }
         }

@@ -153,7 +153,9 @@ pub fn pg_constraint(ctx: &Listing<'_>) -> Result<Vec<Row>> {
             )?;
         }
         for check in &table.checks {
-            let used = Vec::from_iter(super::belonging::columns_read(table, &check.expression));
+            let used = crate::ddl::parse_expression(&check.expression)
+                .map(|it| crate::ddl::columns_in_order(table, &it))
+                .unwrap_or_default();
             let columns = match used.is_empty() {
                 true => Datum::Null,
                 false => numbers(&used),

@@ -6,6 +6,7 @@ use crate::catalog::descriptor::*;
 use crate::context::ExprSettings;
 use crate::ddl::quote_ident;
 use crate::query::literals::string_value;
+use crate::query::type_names::kept_name;
 use sqlparser::ast::{Expr, Value};
 use types::SqlType;
 
@@ -18,26 +19,24 @@ fn names(table: &Table, positions: &[usize]) -> String {
     names.join(", ")
 }
 
-/// A DEFAULT as `pg_get_expr` shows it: sequences by name, string constants with their type.
-pub fn default_text(
-    catalog: &Catalog,
-    settings: &ExprSettings,
-    text: &str,
-    sql_type: &SqlType,
-) -> String {
+/// A DEFAULT for [`super::with_types`] to show: sequences by their kept names, string constants with their type.
+pub fn default_text(catalog: &Catalog, text: &str, sql_type: &SqlType) -> String {
     match crate::ddl::parse_expression(text) {
         Ok(Expr::Value(value)) => match &value.value {
             string if let Some(text) = string_value(string) => {
                 expression_text::shown_constant(text, &expression_text::read_as(sql_type))
             }
             Value::Boolean(flag) => flag.to_string(),
+            Value::Number(digits, _) if digits.parse::<i64>().is_err() => {
+                expression_text::shown(text, None)
+            }
             _ => text.to_string(),
         },
         Ok(expression)
             if matches!(expression, Expr::Function(_))
                 || text.to_ascii_lowercase().contains("::regclass") =>
         {
-            expression_text::shown(&name_sequences(catalog, settings, expression), None)
+            expression_text::shown(&name_sequences(catalog, expression), None)
         }
         // Behind DEFAULT these need parentheses, also where they are shown as they were written.
         Ok(
@@ -57,22 +56,15 @@ pub fn default_text(
     }
 }
 
-/// `nextval('16400'::regclass)` with the sequence's name.
-fn name_sequences(catalog: &Catalog, settings: &ExprSettings, mut expression: Expr) -> String {
+/// `nextval('16400'::regclass)` with the sequence's kept name.
+fn name_sequences(catalog: &Catalog, mut expression: Expr) -> String {
     use std::ops::ControlFlow;
     let _ = syntax::walk::expressions_mut(&mut expression, |part| {
         if let Some(text) = crate::ddl::regclass_constant(part)
             && let Ok(oid) = text.parse::<ObjectId>()
             && let Some(sequence) = catalog.sequence(oid)
         {
-            *text = shown_name(
-                catalog,
-                settings,
-                sequence.database,
-                sequence.schema,
-                &sequence.name,
-                oid,
-            );
+            *text = kept_name(&sequence.name.replace(['\'', '\\'], "_"), oid);
         }
         ControlFlow::<()>::Continue(())
     });
@@ -116,6 +108,7 @@ pub fn index_key(table: &Table, column: &IndexColumn, pretty: bool) -> String {
             Ok(
                 Expr::Function(_)
                 | Expr::Ceil { .. }
+                | Expr::Extract { .. }
                 | Expr::Floor { .. }
                 | Expr::Position { .. }
                 | Expr::Substring { .. }

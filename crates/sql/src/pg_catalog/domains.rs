@@ -19,13 +19,13 @@ fn all(ctx: &StatementContext) -> impl Iterator<Item = (&NamedType, &Domain)> {
 }
 
 fn default(ctx: &StatementContext, named: &NamedType, domain: &Domain) -> Datum {
-    let shown = domain.default.as_ref().map(|text| {
-        with_types(
-            ctx,
-            &deparse::default_text(&ctx.catalog, &ctx.settings, text, &named.sql_type),
-        )
-    });
-    optional_text(shown.as_deref())
+    default_kept(ctx, named, domain).map_or(Datum::Null, |it| text(&with_types(ctx, &it)))
+}
+
+/// The same for `pg_get_expr`.
+fn default_kept(ctx: &StatementContext, named: &NamedType, domain: &Domain) -> Option<String> {
+    let stored = domain.default.as_ref()?;
+    Some(deparse::default_text(&ctx.catalog, stored, &named.sql_type))
 }
 
 /// What `pg_type` says of domains alone.
@@ -33,7 +33,7 @@ pub(super) fn type_columns(ctx: &StatementContext, named: &NamedType) -> Values 
     let Some((domain, value)) = named.domain.as_ref().zip(named.value_column()) else {
         return Vec::new();
     };
-    let default = default(ctx, named, domain);
+    let kept = default_kept(ctx, named, domain);
     vec![
         ("typbasetype", oid(value.type_oid())),
         (
@@ -42,8 +42,8 @@ pub(super) fn type_columns(ctx: &StatementContext, named: &NamedType) -> Values 
         ),
         ("typndims", int4(value.sql_type.is_array().into())),
         ("typnotnull", bool(domain.not_null)),
-        ("typdefault", default.clone()),
-        ("typdefaultbin", default),
+        ("typdefault", default(ctx, named, domain)),
+        ("typdefaultbin", optional_text(kept.as_deref())),
     ]
 }
 

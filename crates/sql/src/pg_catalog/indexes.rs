@@ -7,6 +7,7 @@ use super::operator_classes;
 use super::value::{bool, int2, int2_vector, oid, oid_vector, text};
 use crate::catalog::descriptor::*;
 use crate::catalog::extensions::{ExtensionClass, extension_classes};
+use sqlparser::ast::Expr;
 use types::{Datum, Result, Row, SqlType};
 
 /// An index as catalogs see it, the primary key's like any other.
@@ -104,6 +105,19 @@ pub(super) fn operator_class(sql_type: &SqlType) -> u32 {
     }
 }
 
+/// The position of a key that is a column with COLLATE: an expression here, and a plain column in PostgreSQL.
+fn collated_column(table: &Table, key: &str) -> Option<usize> {
+    let key = crate::ddl::parse_expression(key).ok()?;
+    let mut inner = &key;
+    while let Expr::Collate { expr, .. } | Expr::Nested(expr) = inner {
+        inner = expr;
+    }
+    match inner {
+        Expr::Identifier(name) => table.column_position(&crate::query::names::fold(name)),
+        _ => None,
+    }
+}
+
 pub fn pg_index(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_index")?;
     for table in ctx.tables() {
@@ -122,8 +136,11 @@ pub fn pg_index(ctx: &Listing<'_>) -> Result<Vec<Row>> {
                         table.columns[*position].sql_type.clone()
                     }
                     IndexKey::Expression(text, sql_type) => {
-                        keys.push(0);
-                        expressions.push(expression_text::shown(text, Some(table)));
+                        let column = collated_column(table, text);
+                        keys.push(column.map_or(0, |position| (position + 1) as i16));
+                        if column.is_none() {
+                            expressions.push(expression_text::shown(text, Some(table)));
+                        }
                         sql_type.clone()
                     }
                 };

@@ -35,6 +35,13 @@ fn shown(ctx: &StatementContext, table: &Table, condition: Option<&String>) -> D
     })
 }
 
+/// The same for `pg_get_expr`, whose search path may be another than the statement's.
+fn kept(table: &Table, condition: Option<&String>) -> Datum {
+    condition.map_or(Datum::Null, |it| {
+        text(&syntax::readable(&expression_text::shown(it, Some(table))))
+    })
+}
+
 pub fn pg_policy(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_policy")?;
     for (table, policy) in all(ctx) {
@@ -46,8 +53,8 @@ pub fn pg_policy(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("polcmd", character(policy.command)),
             ("polpermissive", bool(policy.permissive)),
             ("polroles", array(SqlType::Oid, roles)),
-            ("polqual", shown(ctx, table, policy.using.as_ref())),
-            ("polwithcheck", shown(ctx, table, policy.check.as_ref())),
+            ("polqual", kept(table, policy.using.as_ref())),
+            ("polwithcheck", kept(table, policy.check.as_ref())),
         ])?;
     }
     Ok(out.rows)

@@ -7,6 +7,7 @@ use crate::catalog::routines::{Language, Parameter, Routine, Trigger};
 use crate::context::StatementContext;
 use crate::ddl::quote_ident;
 use crate::functions::triggers::BuiltInTrigger;
+use crate::session::settings_table::display_name;
 use types::routine::{Event, Mode, RoutineKind, Volatility};
 
 /// PostgreSQL's estimates where a definition gives none.
@@ -163,7 +164,7 @@ pub fn definition(ctx: &StatementContext, routine: &Routine) -> Option<String> {
         values.resize(values.len().max(1), String::new());
         lines.push(format!(
             " SET {} TO {}",
-            quote_ident(name),
+            quote_ident(display_name(name)),
             values
                 .iter()
                 .map(|it| literal(it))

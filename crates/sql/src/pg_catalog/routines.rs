@@ -9,6 +9,7 @@ use crate::catalog::routines::{Enabled, Routine, pseudo};
 use crate::catalog::store::BOOTSTRAP_ROLE_OID;
 use crate::context::StatementContext;
 use crate::query::type_names::kept_id;
+use crate::session::settings_table::display_name;
 use std::sync::{Arc, LazyLock};
 use types::routine::{Event, Mode, RoutineKind, Timing, Volatility};
 use types::{Datum, Result, Row, SqlType};
@@ -136,7 +137,7 @@ pub fn pg_proc(ctx: &StatementContext) -> Result<Vec<Row>> {
                     SqlType::Text,
                     it.settings
                         .iter()
-                        .map(|(name, value)| text(&format!("{name}={value}"))),
+                        .map(|(name, value)| text(&format!("{}={value}", display_name(name)))),
                 ),
             ),
         ])?;

@@ -66,7 +66,8 @@ fn action_tree(event: char) -> String {
     format!("({{QUERY :commandType {event} :targetList <> :onConflict <>}})")
 }
 
-/// Of PostgreSQL's tree of a view's query, the part that tools read: where its columns come from. PostgREST finds the keys of views so.
+/// Of PostgreSQL's tree of a view's query, the part that tools read: where its columns come from. PostgREST finds the keys of views so,
+/// and Pyrseas their order by the relations that they read.
 fn query_tree(view: &View) -> String {
     let entry = |at: usize| {
         let (table, attribute) = view.origins.get(&at).copied().unwrap_or_default();
@@ -75,11 +76,19 @@ fn query_tree(view: &View) -> String {
             "{{TARGETENTRY :resno {number} :resorigtbl {table} :resorigcol {attribute} :resjunk false}}"
         )
     };
-    let entries = match view.columns.len() {
-        0 => "<>".to_owned(),
-        count => format!("({})", Vec::from_iter((0..count).map(entry)).join(" ")),
+    let list = |items: Vec<String>| match items.is_empty() {
+        true => "<>".to_owned(),
+        false => format!("({})", items.join(" ")),
     };
-    format!("({{QUERY :commandType 1 :targetList {entries} :onConflict <>}})")
+    let entries = list((0..view.columns.len()).map(entry).collect());
+    let read = view.depends_on.iter();
+    let read = list(
+        read.map(|it| format!("{{RANGETBLENTRY :relid {it} :inFromCl true}}"))
+            .collect(),
+    );
+    format!(
+        "({{QUERY :commandType 1 :rtable {read} :jointree <> :targetList {entries} :onConflict <>}})"
+    )
 }
 
 pub(super) fn pg_rules(ctx: &StatementContext) -> Result<Vec<Row>> {

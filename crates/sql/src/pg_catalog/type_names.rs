@@ -51,6 +51,9 @@ pub fn type_oid(text: &str) -> Option<u32> {
 
 /// What `format_type` shows for a type that [`SqlType`] does not have.
 pub fn shown(oid: u32) -> Option<String> {
+    if oid / DERIVED_ID_STEP == 2 {
+        return Some(shown(oid - DERIVED_ID_STEP)? + "[]");
+    }
     if let Some(relation) = oid.checked_sub(DERIVED_ID_STEP).and_then(definition_by_oid) {
         return Some(match relation.schema {
             "pg_catalog" => relation.name.to_owned(),

@@ -6,11 +6,12 @@ use super::relations::{PG_CLASS, PG_TYPE};
 use super::relations::{database, schema_oid};
 use super::value::{bool, character, int4, oid, text};
 use crate::catalog::descriptor::NamedType;
-use crate::catalog::row_types::{relation_of_rows, row_type_oid};
+use crate::catalog::row_types::{DERIVED_ID_STEP, relation_of_rows, row_type_oid};
 use crate::context::StatementContext;
 use std::sync::OnceLock;
 use types::{Datum, Result, Row, SqlType};
 
+const FUNCTION_COLUMNS: [&str; 4] = ["typinput", "typoutput", "typreceive", "typsend"];
 /// Object ids of the functions that read, write, receive and send the values of each kind of type.
 const ENUM_FUNCTIONS: [u32; 4] = [3506, 3507, 3532, 3533];
 const ARRAY_FUNCTIONS: [u32; 4] = [750, 751, 2400, 2401];
@@ -113,29 +114,41 @@ pub(super) fn built_in_types() -> Result<impl Iterator<Item = (u32, &'static str
     }))
 }
 
-/// Nothing can be declared with them, but tools expect every relation's `reltype` here.
+/// With their arrays.
 fn row_types_of_catalogs(ctx: &Listing<'_>, out: &mut RowBuilder) -> Result<()> {
-    let [input, output, receive, send] = RECORD_FUNCTIONS.map(oid);
     for relation in ctx.definitions() {
-        out.push(&[
-            ("oid", oid(row_type_oid(relation.oid))),
+        let own = row_type_oid(relation.oid);
+        let rows = vec![
+            ("oid", oid(own)),
             ("typname", text(relation.name)),
-            ("typnamespace", oid(schema_oid(relation.schema))),
-            ("typowner", oid(crate::catalog::store::BOOTSTRAP_ROLE_OID)),
-            ("typlen", Datum::Int2(-1)),
             ("typtype", character('c')),
             ("typcategory", character('C')),
-            ("typisdefined", bool(true)),
-            ("typdelim", character(',')),
             ("typrelid", oid(relation.oid)),
-            ("typinput", input.clone()),
-            ("typoutput", output.clone()),
-            ("typreceive", receive.clone()),
-            ("typsend", send.clone()),
-            ("typalign", character('d')),
-            ("typstorage", character('x')),
-            ("typtypmod", Datum::Int4(-1)),
-        ])?;
+            ("typarray", oid(own + DERIVED_ID_STEP)),
+        ];
+        let arrays = vec![
+            ("oid", oid(own + DERIVED_ID_STEP)),
+            ("typname", text(&format!("_{}", relation.name))),
+            ("typtype", character('b')),
+            ("typcategory", character('A')),
+            ("typsubscript", oid(ARRAY_SUBSCRIPT_HANDLER)),
+            ("typelem", oid(own)),
+            ("typanalyze", oid(ARRAY_TYPANALYZE)),
+        ];
+        for (mut row, functions) in [(rows, RECORD_FUNCTIONS), (arrays, ARRAY_FUNCTIONS)] {
+            row.extend([
+                ("typnamespace", oid(schema_oid(relation.schema))),
+                ("typowner", oid(crate::catalog::store::BOOTSTRAP_ROLE_OID)),
+                ("typlen", Datum::Int2(-1)),
+                ("typisdefined", bool(true)),
+                ("typdelim", character(',')),
+                ("typalign", character('d')),
+                ("typstorage", character('x')),
+                ("typtypmod", Datum::Int4(-1)),
+            ]);
+            row.extend(FUNCTION_COLUMNS.into_iter().zip(functions.map(oid)));
+            out.push(&row)?;
+        }
     }
     Ok(())
 }
@@ -159,11 +172,7 @@ fn type_row(
         ("typstorage", storage.1),
         ("typcollation", collation.1),
     ];
-    row.extend(
-        ["typinput", "typoutput", "typreceive", "typsend"]
-            .into_iter()
-            .zip(functions.map(oid)),
-    );
+    row.extend(FUNCTION_COLUMNS.into_iter().zip(functions.map(oid)));
     row
 }
 

@@ -13,6 +13,7 @@ use super::nested::contains_subquery;
 use super::scope::Typed;
 use super::subexpressions::{check_repeatable, has_more_parts, replace};
 use crate::arrow_bridge::{field, sql_type_of};
+use crate::context::StatementContext;
 use crate::direct::Scalar;
 use crate::direct::scalar::Input;
 use crate::functions::{ReturnType, ScalarFunction, Volatility, signature};
@@ -30,12 +31,42 @@ const MAX_COPIED_PARTS: usize = 200;
 
 const COALESCE: &str = "coalesce";
 
+/// The name of what [`with_present_settings`] makes.
+pub(super) const PRESENT: &str = "with present settings";
+
 /// What a function computes.
 pub struct Formula {
     /// Tells it from other formulas.
     pub label: String,
     /// Its columns are the arguments.
-    pub body: Scalar,
+    body: Scalar,
+    /// See [`with_present_settings`].
+    renews_settings: bool,
+}
+
+impl Formula {
+    pub fn evaluate(&self, arguments: &[Datum], ctx: &StatementContext) -> Result<Datum> {
+        if !self.renews_settings {
+            return self.body.eval(arguments, &[], ctx);
+        }
+        let mut present = ctx.clone();
+        ctx.effects.renew(Arc::make_mut(&mut present.settings));
+        self.body.eval(arguments, &[], &present)
+    }
+}
+
+/// A call that reads the settings which the session has when it is made, and not those of its statement.
+pub(super) fn with_present_settings(
+    call: &logical::expr::ScalarFunction,
+    types: &[SqlType],
+    returns: &SqlType,
+) -> DfResult<Expr> {
+    let body = call.func.call((0..types.len()).map(argument).collect());
+    let mut formula = as_call(PRESENT, body, returns, &schema_of(types.iter())?, None)?;
+    if let Expr::ScalarFunction(own) = &mut formula {
+        own.args.clone_from(&call.args);
+    }
+    Ok(formula)
 }
 
 pub(super) fn is_large(operand: &Typed) -> bool {
@@ -208,6 +239,7 @@ fn as_call(
     };
     let formula = Formula {
         label: format!("{name}#{:x}", digest.finish()),
+        renews_settings: name == PRESENT,
         body: Scalar::compile(
             &body,
             &Input {

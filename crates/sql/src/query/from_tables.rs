@@ -250,6 +250,10 @@ impl Binder<'_> {
         if let Some(definition) = crate::pg_catalog::definitions::definition_by_oid(table.oid) {
             for relation in &mut factor.names.relations {
                 relation.catalog_key = definition.primary_key();
+                // `(row).name` must find a column by its alias.
+                relation.row.catalog = alias
+                    .is_none_or(|it| it.columns.is_empty())
+                    .then_some(table.oid);
             }
         }
         Ok(factor)

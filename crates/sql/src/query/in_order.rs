@@ -16,8 +16,8 @@
 mod function;
 mod settings;
 
-pub(super) use settings::changes_settings;
 pub(crate) use settings::reads_settings;
+pub(super) use settings::{changes_settings, follow_settings};
 
 use super::functions::FunctionUdf;
 use super::nested_function::{ListOf, SingleRow};

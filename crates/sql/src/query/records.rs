@@ -11,6 +11,7 @@ use super::names::object_name;
 use super::overload::undefined_function;
 use super::predicates::row_items;
 use super::scope::{Relation, Typed};
+use crate::catalog::row_types::{built_in_row_type, row_type_oid};
 use datafusion::logical_expr::Operator;
 use sqlparser::ast;
 use std::sync::Arc;
@@ -145,6 +146,13 @@ impl Binder<'_> {
             None => relation.row.view.as_ref().map(|view| view.row_type()),
         };
         let named = named.or_else(|| relation.row.returned.clone());
+        let named =
+            named.or_else(
+                || match built_in_row_type(row_type_oid(relation.row.catalog?))? {
+                    SqlType::Composite(row) => Some(row),
+                    _ => None,
+                },
+            );
         self.witnesses.ask(&relation);
         let witness = relation.witness().cloned();
         let function = if relation.row.nullable && witness.is_none() {

@@ -117,6 +117,8 @@ pub(crate) struct WholeRow {
     pub view: Option<Arc<crate::catalog::descriptor::View>>,
     /// The named type that its function returns.
     pub returned: Option<types::CompositeType>,
+    /// The system catalog whose type it has.
+    pub catalog: Option<crate::catalog::descriptor::ObjectId>,
     /// An outer join may find no row.
     pub nullable: bool,
     /// No column tells whether it has: see [`super::presence`].

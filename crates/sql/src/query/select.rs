@@ -230,6 +230,9 @@ impl Binder<'_> {
                 *expr = replace(expr.clone(), &map)?;
             }
         }
+        if self.changes_settings {
+            super::in_order::follow_settings(&mut all, &plan).map_err(from_datafusion)?;
+        }
         // Back to where they came from.
         let mut rest = all.into_iter();
         for item in &mut items {

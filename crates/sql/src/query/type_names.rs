@@ -9,6 +9,7 @@ use crate::catalog::descriptor::ObjectId;
 use crate::catalog::domains::DomainUse;
 use crate::catalog::row_types::row_type_of_catalog;
 use crate::context::ExprSettings;
+use crate::ddl::quote_ident;
 use crate::pg_catalog::names::split_qualified;
 use sqlparser::ast;
 use syntax::KEPT;
@@ -32,13 +33,13 @@ pub fn in_catalog(
     let refusal = std::cell::Cell::new(None);
     let found = sql_type_with(data_type, &|schema, name| {
         if let Some((name, oid)) = kept_parts(name) {
-            let named = catalog.kept_type(name, oid)?;
+            let named = catalog.kept_type(database, name, oid)?;
             return (!catalog.is_elsewhere(oid, database)).then(|| named.sql_type.clone());
         }
         let find = |name: &str| catalog.resolve_sql_type(database, search_path, schema, name);
         let found = find(name);
         if found.is_none() {
-            refusal.set(unsupported_type(schema, name, &find));
+            refusal.set(unsupported_type(name, &find));
         }
         found
     });
@@ -46,16 +47,7 @@ pub fn in_catalog(
 }
 
 /// Of a name that is no type here: the refusal, if it is one in PostgreSQL.
-fn unsupported_type(
-    schema: Option<&str>,
-    name: &str,
-    find: &dyn Fn(&str) -> Option<SqlType>,
-) -> Option<Error> {
-    if row_type_of_catalog(schema, name).is_some() {
-        return Some(Error::unsupported(format!(
-            "the row type of {name} outside of a routine's declarations"
-        )));
-    }
+fn unsupported_type(name: &str, find: &dyn Fn(&str) -> Option<SqlType>) -> Option<Error> {
     let renamed = name.replacen("multirange", "range", 1);
     let ranges = [name.strip_suffix("_multirange"), Some(&*renamed)];
     let mut ranges = ranges.into_iter().flatten().filter_map(find);
@@ -82,11 +74,17 @@ pub fn domain(
     let found = std::cell::RefCell::new(None);
     sql_type_with(name, &|schema, name| {
         let by_name = |name: &str| catalog.resolve_type(database, search_path, schema, name);
-        let kept = kept_id(name).filter(|oid| !catalog.is_elsewhere(*oid, database));
-        let own = kept.map_or_else(|| by_name(name), |oid| catalog.any_type(oid));
+        let kept = kept_parts(name).filter(|(_, oid)| !catalog.is_elsewhere(*oid, database));
+        let own = kept.map_or_else(
+            || by_name(name),
+            |(name, oid)| catalog.kept_type(database, name, oid),
+        );
         let (named, array) = match own {
             Some(own) => (own, array),
-            None => (by_name(name.strip_prefix('_')?)?, true),
+            None => match name.strip_prefix('_').and_then(by_name) {
+                Some(element) => (element, true),
+                None => return catalog.resolve_sql_type(database, search_path, schema, name),
+            },
         };
         found.replace(Some((named.clone(), array)));
         Some(named.sql_type.clone())
@@ -240,9 +238,10 @@ pub fn oid_from_text(text: &str, catalog: &Catalog, settings: &ExprSettings) -> 
     };
     let find = |name: &str| {
         let database = catalog.database_by_name(&settings.database)?.oid;
-        let found =
-            catalog.resolve_type(database, &settings.search_path, schema.as_deref(), name)?;
-        Some(found.type_oids())
+        let found = catalog.resolve_type(database, &settings.search_path, schema.as_deref(), name);
+        let of_catalog = || row_type_of_catalog(schema.as_deref(), name);
+        (found.map(|it| it.type_oids()))
+            .or_else(|| of_catalog().map(|it| (it.oid(), it.array_oid())))
     };
     let found = find(&name).map(|(own, array)| if is_array { array } else { own });
     found
@@ -330,6 +329,7 @@ pub fn shown(text: &str, catalog: &Catalog, database: ObjectId, search_path: &[S
                 }
             }),
         });
+        let named = named.or_else(|| sequence_in_string(catalog, search_path, oid?));
         match (named, rest[..at].rfind('"')) {
             (Some(named), Some(open)) if after[digits..].starts_with('"') => {
                 out.push_str(&rest[..open]);
@@ -344,6 +344,20 @@ pub fn shown(text: &str, catalog: &Catalog, database: ObjectId, search_path: &[S
     }
     out.push_str(rest);
     out
+}
+
+/// A sequence's name as it stands in a constant of type `regclass`.
+fn sequence_in_string(catalog: &Catalog, search_path: &[String], oid: ObjectId) -> Option<String> {
+    let sequence = catalog.sequence(oid)?;
+    let found = catalog.resolve(sequence.database, search_path, None, &sequence.name);
+    let mut name = quote_ident(&sequence.name);
+    if found.is_none_or(|it| it.oid() != oid) {
+        name = format!(
+            "{}.{name}",
+            quote_ident(&catalog.schema(sequence.schema)?.name)
+        );
+    }
+    Some(name.replace('\'', "''"))
 }
 
 /// The name and the object id in a name that [`kept_name`] made.

@@ -6,7 +6,6 @@ use crate::catalog::routines::{Language, Parameter, Routine, pseudo};
 use crate::catalog::row_types::row_type_of_catalog;
 use crate::catalog::{Catalog, Relation, polymorphic};
 use crate::query::type_names::in_catalog;
-use sqlparser::ast;
 use syntax::procedural::{Declared, Header, Program, RESULT};
 use types::{Error, Result, SqlState, SqlType};
 
@@ -124,8 +123,7 @@ impl Catalog {
     ) -> Result<SqlType> {
         Ok(match declared {
             Declared::Given | Declared::Record => SqlType::Record,
-            Declared::Named(name) => in_catalog(name, self, database, path)
-                .or_else(|error| row_of_catalog(name).ok_or(error))?,
+            Declared::Named(name) => in_catalog(name, self, database, path)?,
             Declared::SameAs(variable) => earlier[*variable].clone(),
             Declared::ArrayOf(element) => {
                 SqlType::array_of(self.variable_type(database, path, element, earlier)?)
@@ -156,15 +154,6 @@ impl Catalog {
             }
         })
     }
-}
-
-fn row_of_catalog(name: &ast::DataType) -> Option<SqlType> {
-    let ast::DataType::Custom(name, _) = name else {
-        return None;
-    };
-    let mut parts = crate::query::names::object_name(name);
-    let (name, schema) = (parts.pop()?, parts.pop());
-    row_type_of_catalog(schema.as_deref(), &name)
 }
 
 fn pseudo_type(declared: &Declared) -> Option<u32> {

@@ -5,6 +5,7 @@
 use super::prepared::Basis;
 use super::read_time::Past;
 use super::routines::Shortcuts;
+use super::settings::Settings;
 use super::shared::Effects;
 use super::traces::TraceSettings;
 use super::{Session, TransactionStatus};
@@ -184,18 +185,12 @@ impl Session {
             version = self.shared.settings_version.fetch_add(1, Ordering::AcqRel) + 1;
         }
         let copy = Arc::make_mut(&mut self.expr_settings);
-        copy.authority = settings.authority();
-        copy.user = catalog.role_text(copy.authority.role).into();
-        copy.session_user = catalog.role_text(settings.session_role()).into();
-        copy.style = settings.style();
+        copy.follow(&settings, &catalog);
         copy.executor = match settings.get("phantom.executor").as_deref() {
             Some("rows") => Executor::Rows,
             Some("datafusion") => Executor::DataFusion,
             _ => Executor::Auto,
         };
-        copy.time_zone = settings.get("timezone").unwrap_or_default()[..].into();
-        copy.application_name = settings.get("application_name").unwrap_or_default().into();
-        copy.search_path = settings.search_path(&copy.user).into();
         let kept = &mut self.kept;
         kept.settings_version = version;
         kept.client_encoding = settings.client_encoding();
@@ -292,5 +287,18 @@ impl Session {
         }
         Arc::make_mut(&mut self.expr_settings).transaction_micros = micros;
         Arc::make_mut(&mut self.kept.format).now = micros;
+    }
+}
+
+impl ExprSettings {
+    /// Takes over the settings that functions and casts read.
+    pub(super) fn follow(&mut self, settings: &Settings, catalog: &Catalog) {
+        self.authority = settings.authority();
+        self.user = catalog.role_text(self.authority.role).into();
+        self.session_user = catalog.role_text(settings.session_role()).into();
+        self.style = settings.style();
+        self.time_zone = settings.get("timezone").unwrap_or_default()[..].into();
+        self.application_name = settings.get("application_name").unwrap_or_default().into();
+        self.search_path = settings.search_path(&self.user).into();
     }
 }

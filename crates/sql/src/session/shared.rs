@@ -9,7 +9,7 @@ use super::settings::Settings;
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::ObjectId;
 use crate::cluster::{ClusterActions, ClusterStatus};
-use crate::context::{CancelToken, SessionEffects};
+use crate::context::{CancelToken, ExprSettings, SessionEffects};
 use crate::instance::Instance;
 use crate::monitor::Use;
 use crate::monitor::tally::Tally;
@@ -362,6 +362,10 @@ impl SessionEffects for Effects {
             return Some(own.to_string());
         }
         self.shared.settings.lock().shown(name)
+    }
+
+    fn renew(&self, copy: &mut ExprSettings) {
+        copy.follow(&self.shared.settings.lock(), &self.catalog);
     }
 
     fn set_setting(&self, name: &str, value: Option<&str>, local: bool) -> Result<String> {

@@ -95,7 +95,7 @@ fn declaration(
         None => (of_values, None),
     };
     let default = column.default.as_ref().map(|stored| {
-        let text = deparse::default_text(catalog, settings, stored, sql_type);
+        let text = deparse::default_text(catalog, stored, sql_type);
         type_names::shown(&text, catalog, table.database, path)
     });
     Declaration {

@@ -2,6 +2,7 @@
 
 use super::session::search_path;
 use super::*;
+use crate::ddl::short_names::with_short_names;
 use crate::dml::updatable;
 use crate::pg_catalog::extension_names::Qualifier;
 use crate::pg_catalog::rules::view_text;
@@ -146,10 +147,16 @@ fn expression(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
         .or_else(|| ctx.catalog.table_of_index(relation))
         .map(|it| &**it);
     let qualified = Qualifier::new(ctx).and_then(|it| it.expression(table, given));
-    if qualified.is_none() && !pretty {
+    let named = qualified.as_deref().unwrap_or(given);
+    // Only the conditions of policies read relations.
+    let named = match table.is_some_and(|it| !it.row_security.policies.is_empty()) {
+        true => with_short_names(ctx, named, syntax::expression),
+        false => named.into(),
+    };
+    if named == given && !pretty {
         return Ok(text(&with_types(ctx, given)));
     }
-    let shown = expression_text::shown_again(qualified.as_deref().unwrap_or(given), table, pretty);
+    let shown = expression_text::shown_again(&named, table, pretty);
     Ok(text(&with_types(ctx, &syntax::readable(&shown))))
 }
 

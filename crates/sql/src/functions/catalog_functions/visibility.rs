@@ -2,6 +2,7 @@
 
 use super::session::search_path;
 use super::*;
+use crate::catalog::row_types::DERIVED_ID_STEP;
 
 pub(super) fn visibility(to: &mut Register<'_>) {
     to.add("pg_table_is_visible", &[Oid], Bool, |ctx, args| {
@@ -18,6 +19,8 @@ pub(super) fn visibility(to: &mut Register<'_>) {
                         .resolve_type(named.database, &path, None, &named.name);
                     first.is_some_and(|first| first.oid == named.oid)
                 }
+                None if oid >= DERIVED_ID_STEP => definition_by_oid(oid % DERIVED_ID_STEP)
+                    .is_some_and(|it| it.schema == "pg_catalog"),
                 None => SqlType::from_oid(oid).is_some(),
             },
         ))

@@ -48,7 +48,7 @@ impl Writer<'_> {
                 Value::Number(digits, _) => match digits.parse::<i64>() {
                     Ok(n) if i32::try_from(n).is_ok() => simple(digits.clone(), SqlType::Int4),
                     Ok(_) => Part::constant(digits, &SqlType::Int8),
-                    Err(_) => simple(digits.clone(), SqlType::Numeric(None)),
+                    Err(_) => Part::constant(digits, &SqlType::Numeric(None)),
                 },
                 string if let Some(text) = string_value(string) => Part {
                     text: text.to_owned(),

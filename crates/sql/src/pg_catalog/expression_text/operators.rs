@@ -57,13 +57,17 @@ impl Writer<'_> {
     }
 
     pub(super) fn unary(&self, operator: &UnaryOperator, operand: &Expr) -> Option<Part> {
-        // The sign is a part of an integer, and counts for its type.
+        // The sign is a part of a number, and counts for its type.
         if let (UnaryOperator::Minus, Expr::Value(value)) = (operator, unnested(operand))
             && let Value::Number(digits, _) = &value.value
-            && let Ok(number) = format!("-{digits}").parse::<i64>()
         {
-            let own = i32::try_from(number).map_or(SqlType::Int8, |_| SqlType::Int4);
-            return Some(Part::constant(&number.to_string(), &own));
+            let number = format!("-{digits}");
+            let own = match number.parse::<i64>() {
+                Ok(whole) if i32::try_from(whole).is_ok() => SqlType::Int4,
+                Ok(_) => SqlType::Int8,
+                Err(_) => SqlType::Numeric(None),
+            };
+            return Some(Part::constant(&number, &own));
         }
         let operand = self.write(operand)?.settled();
         Some(match operator {

@@ -3,10 +3,15 @@
 //! `current_setting` is stable, so DataFusion computes it while it plans. Beside a call that may change settings it takes its turn
 //! in each row instead. In a select list above such a call it is computed when the rows arrive. Other conditions keep the
 //! constant, by which they find their keys.
+//!
+//! Other stable functions and casts read the statement's copy of the search path, the time zone, the styles and the role. In a select
+//! list beside or above `set_config` they get a new copy for each call, and count as `current_setting` does.
 
 use super::{has_call, is_volatile_routine, once, plan_has_call};
 use crate::direct::Scalar;
 use crate::functions::{ScalarFunction, Volatility};
+use crate::query::CastUdf;
+use crate::query::formulas::{PRESENT, with_present_settings};
 use crate::query::functions::FunctionUdf;
 use crate::query::scope::Typed;
 use crate::routines::Evaluation;
@@ -15,7 +20,7 @@ use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
-use datafusion::logical_expr::{Expr, LogicalPlan};
+use datafusion::logical_expr::{self as logical, Expr, LogicalPlan};
 use std::sync::Arc;
 
 pub(in crate::query) fn changes_settings(items: &[Expr]) -> bool {
@@ -27,12 +32,49 @@ pub(crate) fn reads_settings(function: &ScalarFunction) -> bool {
     match function.callee.as_ref().map(|it| &it.evaluation) {
         Some(Evaluation::Inline(body)) => body
             .any(&mut |it| matches!(it, Scalar::Call { function, .. } if reads_settings(function))),
-        _ => function.name == "current_setting",
+        _ => matches!(function.name, "current_setting" | PRESENT),
     }
 }
 
 pub(super) fn sets(function: &ScalarFunction) -> bool {
     function.name == "set_config"
+}
+
+/// Makes the stable calls of a select list follow a `set_config` in it or in its input.
+pub(in crate::query) fn follow_settings(items: &mut [Expr], input: &LogicalPlan) -> Result<()> {
+    if changes_settings(items) || plan_has_call(input, sets) {
+        for item in items {
+            *item = std::mem::take(item).transform_up(following).data()?;
+        }
+    }
+    Ok(())
+}
+
+fn following(part: Expr) -> Result<Transformed<Expr>> {
+    let Expr::ScalarFunction(call) = &part else {
+        return Ok(Transformed::no(part));
+    };
+    let is_stable = call.func.signature().volatility == logical::Volatility::Stable;
+    // As in PostgreSQL, constants and parameters are read before the statement runs.
+    let is_given = matches!(call.args[..], [Expr::Literal(..) | Expr::Placeholder(_)]);
+    let (types, returns) = match (FunctionUdf::of(&call.func), CastUdf::of(&call.func)) {
+        (Some(own), _) if is_stable && reads_copy(&own.function) => {
+            (&own.argument_types[..], &own.return_type)
+        }
+        (_, Some(cast)) if is_stable && (!is_given || cast.to.uncollated().is_string()) => {
+            (std::slice::from_ref(&cast.from), &cast.to)
+        }
+        _ => return Ok(Transformed::no(part)),
+    };
+    with_present_settings(call, types, returns).map(Transformed::yes)
+}
+
+/// Of a stable function. Routines that the session runs have its settings anyway.
+fn reads_copy(function: &ScalarFunction) -> bool {
+    match &function.callee {
+        Some(callee) => matches!(callee.evaluation, Evaluation::Inline(_)),
+        None => !function.waits() && !reads_settings(function),
+    }
 }
 
 /// See the module.
