@@ -40,3 +40,22 @@ async fn a_join_begins_where_few_rows_are() {
     }
     world.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_join_does_not_build_on_what_may_not_fit() {
+    let mut world = world().await;
+    // Each is taken to keep half of the rows, and keeps all.
+    let guessed = Vec::from_iter((1..14).map(|it| format!("id + {it} > n"))).join(" AND ");
+    let wide = |key: &str| {
+        format!("(SELECT {key} AS id, repeat('x', 1000 + n) AS w FROM facts WHERE {guessed}) x")
+    };
+    for (sql, expected) in [
+        (format!("SELECT max(length(w || f.n)) FROM facts f JOIN {} USING (id)", wide("id")), "1021"),
+        (format!("SELECT max(length(w || t.n)) FROM towns t JOIN {} USING (id)", wide("n / 20")), "1020"),
+        // Any two of them make 29 million pairs.
+        ("SELECT count(*) FROM (SELECT a.id FROM facts a JOIN facts b USING (n) JOIN facts c ON c.n = b.n JOIN facts d ON d.n = c.n LIMIT 5) x".into(), "5"),
+    ] {
+        assert_eq!(world.rows("off", &sql).await, [expected], "{sql}");
+    }
+    world.end().await;
+}

@@ -42,6 +42,11 @@ pub(crate) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
         let place = rules.iter_mut().find(|it| it.name() == name);
         *place.expect("DataFusion has the rule that is replaced") = rule;
     }
+    let simplified = rules
+        .iter()
+        .position(|it| it.name() == SeparateLists.name());
+    let simplified = simplified.expect("it has just taken its place");
+    rules.insert(simplified + 1, Arc::new(super::date_bounds::DateBounds));
     let ending = |rule| -> Arc<dyn OptimizerRule + Send + Sync> { Arc::new(Ending(rule)) };
     rules.into_iter().map(ending).collect()
 }

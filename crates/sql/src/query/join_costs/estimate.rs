@@ -7,6 +7,7 @@ use crate::query::scan::{ScanExec, Scanned};
 use crate::statistics::{ColumnStatistics, Statistics, TableStatistics};
 use crate::walk::Walk;
 use datafusion::arrow::array::{AsArray, RecordBatch};
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{JoinType, Result};
 use datafusion::physical_expr::expressions::{CastExpr, Column};
@@ -25,6 +26,8 @@ use types::{Datum, SqlType};
 /// The share of rows that a condition keeps of which nothing is known.
 const UNKNOWN_SHARE: f64 = 0.5;
 const UNKNOWN_VALUE_BYTES: usize = 24;
+/// What a text or a list without statistics may well take, as one of `json_agg` does.
+const LONG_VALUE_BYTES: usize = 4 << 10;
 /// What a row costs a hash table beside its values.
 const ENTRY_BYTES: usize = 32;
 
@@ -32,6 +35,8 @@ const ENTRY_BYTES: usize = 32;
 #[derive(Clone)]
 pub(super) struct Estimate {
     pub rows: f64,
+    /// If no condition dropped a row.
+    most_rows: f64,
     /// What the largest scan below it reads.
     pub table_rows: f64,
     /// `None`: it is computed, or has no statistics.
@@ -86,6 +91,7 @@ impl Estimate {
         } else if step.is::<UnionExec>() {
             Estimate {
                 rows: inputs.iter().map(|it| it.rows).sum(),
+                most_rows: inputs.iter().map(|it| it.most_rows).sum(),
                 table_rows: inputs.iter().map(|it| it.table_rows).sum(),
                 columns: vec![None; step.schema().fields().len()],
             }
@@ -112,6 +118,7 @@ impl Estimate {
             .map_or(0.0, |it| it.rows);
         Estimate {
             rows: all_rows.max(scan.rows as f64),
+            most_rows: scan.rows as f64,
             table_rows: scan.rows as f64,
             columns: scan.positions.iter().map(origin).collect(),
         }
@@ -123,7 +130,7 @@ impl Estimate {
     }
 
     /// In a hash table.
-    pub fn row_bytes(&self) -> f64 {
+    fn row_bytes(&self) -> f64 {
         let bytes = |it: &Option<Origin>| {
             it.as_ref()
                 .map_or(UNKNOWN_VALUE_BYTES, |it| it.values().width)
@@ -133,6 +140,30 @@ impl Estimate {
 
     pub fn bytes(&self) -> f64 {
         self.rows * self.row_bytes()
+    }
+
+    /// What its step may give if the guesses of conditions and of unknown widths are wrong.
+    pub fn most_bytes(&self, step: &Plan) -> f64 {
+        let schema = step.schema();
+        let is_short = |it: &DataType| {
+            it.is_primitive() || matches!(it, DataType::Boolean | DataType::FixedSizeBinary(_))
+        };
+        let columns = self.columns.iter().zip(schema.fields());
+        let long =
+            columns.filter(|(origin, field)| origin.is_none() && !is_short(field.data_type()));
+        self.most_rows.max(self.rows)
+            * (self.row_bytes() + (long.count() * LONG_VALUE_BYTES) as f64)
+    }
+
+    /// The greatest share of its rows that agree in these keys.
+    pub fn share_of_one<'k>(&self, keys: impl Iterator<Item = &'k Term>) -> f64 {
+        let share = |it: &Origin| {
+            it.top_share()
+                .max(it.values().null_share)
+                .max(1.0 / it.all_distinct())
+        };
+        keys.filter_map(|key| self.origin(key).map(share))
+            .fold(1.0, f64::min)
     }
 
     fn origin(&self, value: &Term) -> Option<&Origin> {
@@ -162,7 +193,7 @@ impl Estimate {
                 .and_then(|it| it.keep(&conjunction(terms)));
             self.rows *= share.unwrap_or(UNKNOWN_SHARE);
         }
-        self.rows = self.rows.min(self.table_rows).max(1.0);
+        self.rows = self.rows.min(self.most_rows).max(1.0);
         self
     }
 
@@ -187,7 +218,10 @@ impl Estimate {
         on: &[(Term, Term)],
         kind: JoinType,
     ) -> Option<Estimate> {
-        let pairs = self.rows * right.rows * self.share_of_pairs(right, on)?;
+        let pairs = self.rows * right.rows * self.share_of_pairs(right, on, |it| it.distinct)?;
+        let most_pairs = self.most_rows
+            * right.most_rows
+            * self.share_of_pairs(right, on, Origin::all_distinct)?;
         let (ours, theirs) = (&self.columns[..], &right.columns[..]);
         let (rows, columns): (f64, [&[Option<Origin>]; 2]) = match kind {
             JoinType::Inner => (pairs, [ours, theirs]),
@@ -201,8 +235,14 @@ impl Estimate {
             JoinType::LeftMark => (self.rows, [ours, &[None]]),
             JoinType::RightMark => (right.rows, [theirs, &[None]]),
         };
+        let most_rows = match kind {
+            JoinType::LeftSemi | JoinType::LeftAnti | JoinType::LeftMark => self.most_rows,
+            JoinType::RightSemi | JoinType::RightAnti | JoinType::RightMark => right.most_rows,
+            _ => most_pairs.max(self.most_rows).max(right.most_rows),
+        };
         Some(Estimate {
             rows: rows.max(1.0),
+            most_rows: most_rows.max(rows),
             table_rows: self.table_rows.max(right.table_rows),
             columns: columns.concat(),
         })
@@ -210,7 +250,12 @@ impl Estimate {
 
     /// The side with fewer values of a key is taken to have only values of the other. Several keys are mostly one foreign
     /// key, and so have no more values together than their smaller table has rows.
-    fn share_of_pairs(&self, right: &Estimate, on: &[(Term, Term)]) -> Option<f64> {
+    fn share_of_pairs(
+        &self,
+        right: &Estimate,
+        on: &[(Term, Term)],
+        distinct: fn(&Origin) -> f64,
+    ) -> Option<f64> {
         let (mut shares, mut table_rows) = (Vec::new(), f64::INFINITY);
         for (ours, theirs) in on {
             let sides = [self.origin(ours), right.origin(theirs)];
@@ -223,7 +268,7 @@ impl Estimate {
                 .iter()
                 .map(|it| it.map_or(0.0, Origin::top_share))
                 .product();
-            let even = known.map(|it| 1.0 / it.distinct).reduce(f64::min);
+            let even = known.map(|it| 1.0 / distinct(it)).reduce(f64::min);
             shares.extend(even.map(|even| even.max(skew)));
         }
         let best = shares.iter().copied().reduce(f64::min)?;
@@ -235,6 +280,10 @@ impl Origin {
     fn values(&self) -> &ColumnStatistics {
         let values = self.table.columns[self.position].as_ref();
         values.expect("an origin is made of a column with statistics")
+    }
+
+    fn all_distinct(&self) -> f64 {
+        self.values().distinct.max(1.0)
     }
 
     fn top_share(&self) -> f64 {

@@ -16,6 +16,9 @@ use datafusion::physical_plan::projection::ProjectionExec;
 use std::ops::Range;
 use std::sync::Arc;
 
+/// A join has *grown* if it gives so many times the rows of the largest table.
+const GROWN_FACTOR: f64 = 2.0;
+
 /// See the module. Conditions leave it as joins take them.
 #[derive(Default)]
 pub(super) struct Graph {
@@ -107,7 +110,10 @@ impl Graph {
                 return Ok(None);
             };
             let mut sides = [parts.remove(second), parts.remove(first)];
-            sides.sort_by(|a, b| a.estimate.bytes().total_cmp(&b.estimate.bytes()));
+            let on = self.keys(&sides[0], &sides[1])?;
+            if chooser.builds_right(sides.each_ref().map(|it| (&it.plan, &it.estimate)), &on) {
+                sides.reverse();
+            }
             parts.push(self.join(sides, chooser)?);
         }
         assert!(
@@ -117,8 +123,17 @@ impl Graph {
         Ok(parts.pop().map(|it| (it.plan, it.estimate)))
     }
 
-    /// Their places, ascending.
+    /// Their places, ascending. `None`: a pair has no estimate, and might be the best.
+    ///
+    /// A part that has grown takes the others one by one. Of two such parts one would be built whole, also under a LIMIT.
     fn best_pair(&self, parts: &[Part]) -> Result<Option<(usize, usize)>> {
+        let largest = parts
+            .iter()
+            .map(|it| it.estimate.table_rows)
+            .fold(1.0, f64::max);
+        let grown = parts
+            .iter()
+            .position(|it| it.estimate.rows > GROWN_FACTOR * largest);
         let (mut best, mut fewest) = (None, f64::INFINITY);
         for equality in &self.equalities {
             let [a, b] = equality.each_ref().map(|key| {
@@ -129,7 +144,12 @@ impl Graph {
             let joined =
                 left.estimate
                     .joined(&right.estimate, &self.keys(left, right)?, JoinType::Inner);
-            if let Some(joined) = joined.filter(|it| it.rows < fewest) {
+            let Some(joined) = joined else {
+                return Ok(None);
+            };
+            let grows_apart =
+                joined.rows > GROWN_FACTOR * largest && grown.is_some_and(|it| it != a && it != b);
+            if joined.rows < fewest && !grows_apart {
                 (best, fewest) = (Some((a.min(b), a.max(b))), joined.rows);
             }
         }
@@ -164,7 +184,10 @@ impl Graph {
         let filter = (!terms.is_empty()).then(|| filter(&conjunction(terms), &build, &probe));
         let numbers = self.still_needed(&all);
         let kept = Vec::from_iter(numbers.iter().filter_map(|it| place(&all, *it)));
-        let (estimate, mode) = (estimate.only(&kept), chooser.mode(&build.estimate));
+        let (estimate, mode) = (
+            estimate.only(&kept),
+            chooser.mode((&build.plan, &build.estimate)),
+        );
         let plan = Arc::new(HashJoinExec::try_new(
             build.plan,
             probe.plan,

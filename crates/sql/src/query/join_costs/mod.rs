@@ -23,10 +23,12 @@ use datafusion::physical_plan::joins::{HashJoinExec, PartitionMode};
 use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
 use estimate::Estimate;
 use graph::Graph;
+use std::cell::Cell;
 use std::sync::Arc;
 
 type Plan = Arc<dyn ExecutionPlan>;
 type Term = Arc<dyn PhysicalExpr>;
+type Side<'s> = (&'s Plan, &'s Estimate);
 
 /// Of a plan that is looked at. The search takes time by their cube.
 const MAX_JOINS: usize = 40;
@@ -35,6 +37,7 @@ const LARGE_ROWS: f64 = MIN_PARTITION_ROWS as f64;
 /// The most rows of a build side that all partitions share. One thread builds it, and the probe side need not be partitioned.
 const SHARED_ROWS: f64 = 200_000.0;
 /// A shared build side cannot go to disk. So it must fit into this part (1/n) of the memory even if no condition drops a row.
+/// So must those of a plan together, as they are estimated.
 const SHARED_MEMORY_PART: f64 = 8.0;
 
 /// Reads the statistics that [`choose`] will want for this plan, unless the node has them.
@@ -50,9 +53,9 @@ pub(super) async fn load_statistics(plan: &LogicalPlan, options: &ConfigOptions)
     })?;
     if (1..=MAX_JOINS).contains(&joins)
         && let Ok(context) = Statement::of(options)
-        && let Some(chooser) = Chooser::new(options)
+        && let Some(statistics) = Chooser::new(options).map(|it| it.statistics)
     {
-        chooser.statistics.of_tables(&tables, context, false).await;
+        statistics.of_tables(&tables, context, false).await;
     }
     Ok(())
 }
@@ -74,6 +77,8 @@ pub(super) fn choose(plan: Plan, options: &ConfigOptions) -> Result<Plan> {
 struct Chooser {
     statistics: Arc<Statistics>,
     shared_bytes: f64,
+    /// By the shared build sides so far.
+    taken_bytes: Cell<f64>,
     partitions: usize,
 }
 
@@ -85,6 +90,7 @@ impl Chooser {
         Some(Chooser {
             statistics: Arc::clone(&instance.runtime.statistics),
             shared_bytes: memory_bytes as f64 / SHARED_MEMORY_PART,
+            taken_bytes: Cell::new(0.0),
             partitions: options.execution.target_partitions,
         })
     }
@@ -114,7 +120,10 @@ impl Chooser {
                 .is_some_and(|it| it.table_rows >= LARGE_ROWS)
             && !join.null_aware
         {
-            plan = match join.join_type().supports_swap() && right.bytes() < left.bytes() {
+            let (left, right) = ((join.left(), left), (join.right(), right));
+            plan = match join.join_type().supports_swap()
+                && self.builds_right([left, right], join.on())
+            {
                 true => join.swap_inputs(self.mode(right))?,
                 false => Arc::new(
                     join.builder()
@@ -126,10 +135,29 @@ impl Chooser {
         Ok((plan, estimate))
     }
 
-    fn mode(&self, build: &Estimate) -> PartitionMode {
-        let fits = build.table_rows.max(build.rows) * build.row_bytes() <= self.shared_bytes;
-        match self.partitions == 1 || fits && build.rows <= SHARED_ROWS {
-            true => PartitionMode::CollectLeft,
+    /// The smaller side is built. But the rows of one key cannot go to disk: a side that may have too many gives way to one that fits.
+    fn builds_right(&self, [left, right]: [Side<'_>; 2], on: &[(Term, Term)]) -> bool {
+        let left_share = left.1.share_of_one(on.iter().map(|it| &it.0));
+        let right_share = right.1.share_of_one(on.iter().map(|it| &it.1));
+        match right.1.bytes() < left.1.bytes() {
+            true => self.fits(right, right_share) || !self.fits(left, 1.0),
+            false => !self.fits(left, left_share) && self.fits(right, 1.0),
+        }
+    }
+
+    /// Whether this share of a side can be counted on to stay in memory.
+    fn fits(&self, (plan, estimate): Side<'_>, share: f64) -> bool {
+        estimate.most_bytes(plan) * share <= self.shared_bytes
+    }
+
+    fn mode(&self, build: Side<'_>) -> PartitionMode {
+        let taken_bytes = self.taken_bytes.get() + build.1.bytes();
+        let fits = self.fits(build, 1.0) && taken_bytes <= self.shared_bytes;
+        match self.partitions == 1 || fits && build.1.rows <= SHARED_ROWS {
+            true => {
+                self.taken_bytes.set(taken_bytes);
+                PartitionMode::CollectLeft
+            }
             false => PartitionMode::Partitioned,
         }
     }
