@@ -57,8 +57,12 @@ fn homes(shard: &ShardDescriptor) -> Vec<StoreId> {
 
 /// `ABANDONED_SEEDS=100` tells it more often.
 fn tell<F: Future<Output = ()> + Send + 'static>(story: fn(World) -> F) {
+    tell_from(FIRST_SEED, story);
+}
+
+fn tell_from<F: Future<Output = ()> + Send + 'static>(first: u64, story: fn(World) -> F) {
     let seeds = std::env::var("ABANDONED_SEEDS").map_or(1, |it| it.parse().expect("a number"));
-    for seed in FIRST_SEED..FIRST_SEED + seeds {
+    for seed in first..first + seeds {
         println!("seed {seed}");
         let mut executor = Executor::new(Dice::new(seed));
         let machines = executor.machines().clone();

@@ -30,6 +30,8 @@ pub struct NodeClock {
     wall: Arc<dyn Clock>,
     steps: Steps,
     contacts: Contacts,
+    /// By the monotonic clock.
+    started_millis: u64,
     /// The highest timestamp given or seen.
     last: AtomicU64,
     catalog_changed: AtomicU64,
@@ -41,7 +43,8 @@ impl NodeClock {
     /// A clock that gives nothing at or below `last`.
     pub fn new(wall: Arc<dyn Clock>, last: Timestamp) -> Self {
         NodeClock {
-            contacts: Contacts::new(wall.monotonic_nanos() / 1_000_000),
+            contacts: Contacts::default(),
+            started_millis: wall.monotonic_nanos() / 1_000_000,
             wall,
             steps: Steps::new(u64::MAX, 0),
             last: AtomicU64::new(last.0),
@@ -93,18 +96,19 @@ impl NodeClock {
 
     /// What a peer's [`NodeClock::wall_millis`] has just shown.
     pub fn heard(&self, peer: StoreId, wall_millis: u64) {
-        self.note_contact(peer);
         self.steps.heard(
             peer,
             wall_millis,
             self.wall_millis(),
             self.monotonic_millis(),
         );
+        // By the time after a step that this peer has made count.
+        self.note_contact(peer);
     }
 
     /// A peer is heard, or is sent a commit. To be called before anything comes of that.
     pub(crate) fn note_contact(&self, peer: StoreId) {
-        self.contacts.note(peer, self.monotonic_millis());
+        self.contacts.note(peer, self.peek().millis());
     }
 
     /// The peers that may still commit above this clock by what they have had from this store, in ascending order. `None`: not known.
@@ -112,8 +116,10 @@ impl NodeClock {
         // Support gives a lease, that a read lease, and that a horizon, by a clock that may be ahead.
         let leases = 2 * Duration::from_millis(self.steps.longest_lease);
         let window = (leases + HORIZON + self.max_lead()?).as_millis() as u64;
-        self.contacts
-            .since(self.monotonic_millis().checked_sub(window)?)
+        let since = self.peek().millis().saturating_sub(window);
+        // Those of the process before this one are forgotten.
+        (self.started_millis + window <= self.monotonic_millis())
+            .then(|| self.contacts.since(since))
     }
 
     /// The connection to a peer is broken.

@@ -1,6 +1,6 @@
 //! Snapshots of all shards while most replicas of one are cut off, and go on serving it among themselves.
 
-use super::{World, key, machine, tell};
+use super::{World, key, machine, tell, tell_from};
 use txn::kv::{Isolation, ReadScope};
 use txn::{Limits, Transaction};
 use types::{SqlState, StoreId};
@@ -18,6 +18,12 @@ impl World {
         (txn, (self.machines.now_nanos() - began) / 1_000_000)
     }
 
+    fn cut_off(&self, island: [StoreId; 2]) {
+        let rest = (1..=5).map(StoreId).filter(|it| !island.contains(it));
+        let rest = Vec::from_iter(rest.map(machine));
+        self.network.cut_groups(&island.map(machine), &rest);
+    }
+
     async fn waits(&self, gateway: StoreId) -> bool {
         self.begin(gateway).await.1 > 100
     }
@@ -31,8 +37,7 @@ fn a_shard_is_waited_for_only_while_it_may_be_committing() {
         let witness = *rest.iter().find(|it| **it != gateway).unwrap();
         world.write(&[border], 1).await.unwrap();
         let (mut late, _) = world.begin(island[0]).await;
-        let rest = Vec::from_iter(rest.into_iter().map(machine));
-        world.network.cut_groups(&island.map(machine), &rest);
+        world.cut_off(island);
         world.pass(3000).await;
         assert!(world.waits(gateway).await, "their horizons lie ahead");
         world.pass(FORGOTTEN_MILLIS).await;
@@ -63,5 +68,48 @@ fn a_shard_is_waited_for_only_while_it_may_be_committing() {
         while world.write(&[border], 3).await.is_err() {}
         world.expect(&[border], 3).await;
         assert_eq!(reader.get(&key(border)).await.unwrap().unwrap()[0], 1);
+    });
+}
+
+#[test]
+fn horizons_do_not_pass_while_clocks_stand_still() {
+    // With this seed, nothing but its contacts makes the gateway wait.
+    tell_from(13, |world| async move {
+        let (_, island, gateway) = world.victims().await;
+        world.cut_off(island);
+        world.pass(3000).await;
+        for store in (1..=5).map(StoreId) {
+            world.machines.set_clock(machine(store), |clock, now| {
+                clock.set_wall_error(now, -8_000_000);
+            });
+        }
+        world.pass(FORGOTTEN_MILLIS).await;
+        assert!(world.waits(gateway).await);
+    });
+}
+
+#[test]
+fn a_commit_over_shards_outlasts_a_wait_for_its_horizon() {
+    tell(|world| async move {
+        let (border, island, _) = world.victims().await;
+        let keys = [border, border + 5];
+        world.any().split_at(key(keys[1]), "a test").await.unwrap();
+        world.pass(300).await;
+        let (mut txn, _) = world.begin(island[0]).await;
+        world.cut_off(island);
+        world.pass(3000).await;
+        for number in keys {
+            assert!(txn.get(&key(number + 1)).await.unwrap().is_none());
+            txn.put(key(number), vec![1]).unwrap();
+        }
+        let healing = async {
+            world.pass(1000).await;
+            world.network.heal_all();
+        };
+        futures::future::join(txn.commit(), healing)
+            .await
+            .0
+            .unwrap();
+        world.expect(&keys, 1).await;
     });
 }

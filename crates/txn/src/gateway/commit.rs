@@ -45,7 +45,7 @@ use types::trace::carried;
 use types::{Error, MaybeReady, Result, SqlState, StoreId, Timestamp};
 
 /// How often a commit is sent again that came after the promises had ended. Over a slow link a large one always would.
-const LATE_ATTEMPTS: usize = 32;
+pub(super) const LATE_ATTEMPTS: usize = 32;
 
 /// Locks are gone without the transaction's doing.
 pub(super) fn locks_lost(detail: impl Into<String>) -> Error {
@@ -306,9 +306,8 @@ impl Shared {
                 asked = found;
             }
             let reads_promised = !reads.is_empty();
-            let promised = self.promise_reads(txn, request.read_at, reads);
-            let (promised, confirmed) = futures::join!(promised, self.confirm(txn, &elsewhere));
-            let mut not_after = promised?.min(confirmed?);
+            let promises = self.promises(txn, request.read_at, &reads, &elsewhere);
+            let mut not_after = promises.await?;
             if !self.has_catalog(asked.shard.id) {
                 not_after = self.commit_limit(not_after).await?;
             }
