@@ -1,7 +1,5 @@
 //! Some of five stores are lost for good, in virtual time: while rows are written, borders move, and a survivor lags.
 
-mod snapshots;
-
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::select;
@@ -57,12 +55,8 @@ fn homes(shard: &ShardDescriptor) -> Vec<StoreId> {
 
 /// `ABANDONED_SEEDS=100` tells it more often.
 fn tell<F: Future<Output = ()> + Send + 'static>(story: fn(World) -> F) {
-    tell_from(FIRST_SEED, story);
-}
-
-fn tell_from<F: Future<Output = ()> + Send + 'static>(first: u64, story: fn(World) -> F) {
     let seeds = std::env::var("ABANDONED_SEEDS").map_or(1, |it| it.parse().expect("a number"));
-    for seed in first..first + seeds {
+    for seed in FIRST_SEED..FIRST_SEED + seeds {
         println!("seed {seed}");
         let mut executor = Executor::new(Dice::new(seed));
         let machines = executor.machines().clone();

@@ -26,7 +26,6 @@
 //! - Transactions do not wait for each other for ever, at whatever stores they do (`gateway/deadlocks.rs`).
 
 mod asking;
-mod canvass;
 mod commit;
 mod deadlocks;
 #[cfg(test)]

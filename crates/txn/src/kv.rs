@@ -35,14 +35,6 @@ impl Span {
         }
     }
 
-    /// Of the keys of all tables, the system's included.
-    pub const fn of_all_tables() -> Span {
-        Span {
-            start: Key::from_static(&[0; 4]),
-            end: Key::from_static(&[u8::MAX; 4]),
-        }
-    }
-
     pub fn holds_span(&self, other: &Span) -> bool {
         self.start <= other.start && other.end <= self.end
     }
@@ -66,11 +58,6 @@ impl ReadScope<'_> {
             end: Key::from_static(&END),
         }];
         ReadScope::Spans(&SYSTEM)
-    }
-
-    /// Whether it says nothing about what will be read.
-    pub(crate) fn is_all(self) -> bool {
-        self == ReadScope::All || self == ReadScope::Spans(&[Span::of_all_tables()])
     }
 }
 

@@ -4,11 +4,9 @@
 //! many nodes, gives later timestamps than its; and whoever has an answer from the system shard's lease
 //! holder knows whether its copy of the catalog is old.
 
-mod contacts;
 mod steps;
 
 use crate::shard_server::PROMISE;
-use contacts::Contacts;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -16,9 +14,6 @@ use steps::Steps;
 use types::env::Clock;
 use types::{StoreId, Timestamp};
 
-/// For so long after a question to the catalog's shard a gateway may commit (`gateway/canvass.rs`). Other nodes count on it: no
-/// later release may raise it unless the cluster version says so.
-pub(crate) const HORIZON: Duration = Duration::from_secs(2);
 /// How far beyond the bound on clocks the timestamp of a call or an answer may lie, in milliseconds. A clock that has observed a
 /// promise is ahead for a moment, and statements must not fail for that.
 const CALL_SLACK_MILLIS: u64 = 2000;
@@ -29,9 +24,6 @@ const WARNING_PAUSE_MILLIS: u64 = 10_000;
 pub struct NodeClock {
     wall: Arc<dyn Clock>,
     steps: Steps,
-    contacts: Contacts,
-    /// By the monotonic clock.
-    started_millis: u64,
     /// The highest timestamp given or seen.
     last: AtomicU64,
     catalog_changed: AtomicU64,
@@ -43,8 +35,6 @@ impl NodeClock {
     /// A clock that gives nothing at or below `last`.
     pub fn new(wall: Arc<dyn Clock>, last: Timestamp) -> Self {
         NodeClock {
-            contacts: Contacts::default(),
-            started_millis: wall.monotonic_nanos() / 1_000_000,
             wall,
             steps: Steps::new(u64::MAX, 0),
             last: AtomicU64::new(last.0),
@@ -102,24 +92,6 @@ impl NodeClock {
             self.wall_millis(),
             self.monotonic_millis(),
         );
-        // By the time after a step that this peer has made count.
-        self.note_contact(peer);
-    }
-
-    /// A peer is heard, or is sent a commit. To be called before anything comes of that.
-    pub(crate) fn note_contact(&self, peer: StoreId) {
-        self.contacts.note(peer, self.peek().millis());
-    }
-
-    /// The peers that may still commit above this clock by what they have had from this store, in ascending order. `None`: not known.
-    pub(crate) fn contacts(&self) -> Option<Vec<StoreId>> {
-        // Support gives a lease, that a read lease, and that a horizon, by a clock that may be ahead.
-        let leases = 2 * Duration::from_millis(self.steps.longest_lease);
-        let window = (leases + HORIZON + self.max_lead()?).as_millis() as u64;
-        let since = self.peek().millis().saturating_sub(window);
-        // Those of the process before this one are forgotten.
-        (self.started_millis + window <= self.monotonic_millis())
-            .then(|| self.contacts.since(since))
     }
 
     /// The connection to a peer is broken.

@@ -163,11 +163,6 @@ pub trait ShardServer: Send + Sync {
     /// nobody would ask for.
     fn read_timestamp(&self, shards: &[(ShardId, u64)]) -> Answer<Timestamp>;
 
-    /// Of another store: those that it has had to do with of late (`gateway/canvass.rs`).
-    fn contacts(&self) -> Answer<Vec<StoreId>> {
-        MaybeReady::ready(Err(Failure::Unreachable(false)))
-    }
-
     /// Whether this store answers now for the shard, though its lease is elsewhere, as of a timestamp that it gives
     /// (a read lease). Others know by their calls only.
     fn reads_here(&self, _shard: ShardId) -> bool {

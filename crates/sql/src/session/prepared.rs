@@ -320,7 +320,11 @@ impl Session {
         prepared.unpopulated = unpopulated.map(|table| table.name.as_str().into());
         let spans = spans_of_tables(tables.map(|table| table.data_id).collect());
         prepared.spans = match prepared.calls.shares_snapshot {
-            true => [Span::of_all_tables()].into(),
+            true => [Span {
+                start: key::table_prefix(0).to_vec().into(),
+                end: key::table_prefix(u32::MAX).to_vec().into(),
+            }]
+            .into(),
             false => spans,
         };
         if let Plan::Query { analyzed, .. } = &prepared.plan

@@ -51,8 +51,6 @@ pub(super) struct Shared {
     pub(super) unresolved_parts: AtomicU64,
     /// Shares of transactions whose outcome all shards have applied, and that are still to be forgotten.
     pub(super) ended: Mutex<Vec<(TxnId, (Key, Key))>>,
-    /// The timestamp up to which this gateway may commit: see `canvass.rs`.
-    pub(super) horizon: AtomicU64,
     /// A connection was made since the last roll call.
     pub(super) has_met: AtomicBool,
     /// A node may run release 0.1, which releases the locks of a commit that it refuses for its keys.
@@ -124,7 +122,6 @@ impl Shared {
             unresolved_parts: AtomicU64::new(0),
             ended: Mutex::default(),
             debts: Debts::default(),
-            horizon: AtomicU64::new(0),
             has_met: AtomicBool::new(false),
             may_meet_0_1: AtomicBool::new(false),
             node,

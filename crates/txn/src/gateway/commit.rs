@@ -10,8 +10,6 @@
 //! timestamp above that moment; if it would be, the shards are asked again. Whoever is granted a conflicting lock later has
 //! seen a later time, and so has every shard that it reads or writes: it finds this commit, or keeps it from being made.
 //!
-//! Nor is it given one above its gateway's horizon (`canvass.rs`).
-//!
 //! # Splits
 //! Locks go along with a split, so a commit that is refused for its keys is planned again by the newer map, under the same locks.
 //!
@@ -45,7 +43,7 @@ use types::trace::carried;
 use types::{Error, MaybeReady, Result, SqlState, StoreId, Timestamp};
 
 /// How often a commit is sent again that came after the promises had ended. Over a slow link a large one always would.
-pub(super) const LATE_ATTEMPTS: usize = 32;
+const LATE_ATTEMPTS: usize = 32;
 
 /// Locks are gone without the transaction's doing.
 pub(super) fn locks_lost(detail: impl Into<String>) -> Error {
@@ -82,7 +80,7 @@ pub(super) type Elsewhere = SmallVec<[(Touch, LeaseId); 2]>;
 impl Shared {
     pub(super) fn commit(
         self: &Arc<Self>,
-        mut request: CommitRequest,
+        request: CommitRequest,
     ) -> MaybeReady<Result<Committed>> {
         let txn = request.txn;
         let is_in_pool = self.pools.begin_commit(txn);
@@ -101,12 +99,6 @@ impl Shared {
         let is_all_here = !touches.iter().any(elsewhere) && plan.reads.is_empty() && !is_in_pool;
         if plan.route.holder != Some(self.store) || !is_all_here {
             return self.commit_as_task(request, touches);
-        }
-        if !self.has_catalog(shard) {
-            match self.known_limit(request.not_after) {
-                Some(limit) => request.not_after = limit,
-                None => return self.commit_as_task(request, touches),
-            }
         }
         // The locks go with the commit.
         self.touched.take(txn);
@@ -306,11 +298,9 @@ impl Shared {
                 asked = found;
             }
             let reads_promised = !reads.is_empty();
-            let promises = self.promises(txn, request.read_at, &reads, &elsewhere);
-            let mut not_after = promises.await?;
-            if !self.has_catalog(asked.shard.id) {
-                not_after = self.commit_limit(not_after).await?;
-            }
+            let promised = self.promise_reads(txn, request.read_at, reads);
+            let (promised, confirmed) = futures::join!(promised, self.confirm(txn, &elsewhere));
+            let not_after = promised?.min(confirmed?);
             let mut request = request.copy();
             request.not_after = not_after;
             if reads_promised {
@@ -346,7 +336,6 @@ impl Shared {
             };
             self.server(touch.store).confirm(touch.shard, request)
         };
-        let asked_at = self.node.peek();
         let answers = join_all(elsewhere.iter().map(ask)).await;
         let mut until = Timestamp::MAX;
         for ((touch, _), answer) in elsewhere.iter().zip(answers) {
@@ -356,9 +345,6 @@ impl Shared {
                     return Err(final_error(Failure::Unreachable(false), touch.shard));
                 }
                 Err(failure) => return Err(final_error(failure, touch.shard)),
-            }
-            if self.has_catalog(touch.shard) {
-                self.extend_horizon(asked_at);
             }
         }
         Ok(until)

@@ -37,15 +37,13 @@
 //! [`ShardServer::confirm`]: crate::shard_server::ShardServer::confirm
 
 use super::asking::{Asked, Shared, Target};
-use super::commit::{LATE_ATTEMPTS, final_error, locks_lost, unknown_outcome};
+use super::commit::{final_error, locks_lost, unknown_outcome};
 use super::locks::touch_of;
 use super::search::Search;
 use super::touched::Touches;
 use crate::kv::{CommitRequest, Committed, Key, Participants, Span, Staged, TxnId, Value};
 use crate::read_set::successor;
-use crate::shard_server::{
-    Answer, ConfirmRequest, Failure, Fate, LeaseId, PROMISE, Refusal, ShardServer,
-};
+use crate::shard_server::{Answer, ConfirmRequest, Failure, Fate, LeaseId, Refusal, ShardServer};
 use futures::future::{Either, join_all, select};
 use sharding::{Router, ShardId};
 use std::pin::pin;
@@ -92,16 +90,10 @@ impl Shared {
             shares(&router, request.writes, request.staged, touches)?
         };
         let reads_promised = !request.read_spans.is_empty();
-        let promises = self.promises(txn, request.read_at, &request.read_spans, &elsewhere);
-        let mut not_after = promises.await?;
-        if self.known_limit(not_after).is_none() {
-            // Once for all shares. An election, or the way to another region, may use up the promises.
-            self.commit_limit(not_after).await?;
-            if not_after < self.node.peek().plus_millis(PROMISE.as_millis() as u64 / 2) {
-                let promises = self.promises(txn, request.read_at, &request.read_spans, &elsewhere);
-                not_after = promises.await?;
-            }
-        }
+        let reads = self.promise_reads(txn, request.read_at, request.read_spans);
+        let locks = self.confirm(txn, &elsewhere);
+        let (reads, locks) = futures::join!(reads, locks);
+        let not_after = reads?.min(locks?);
         let spans: Arc<[(Key, Key)]> = shares
             .iter()
             .map(|share| (share.first.clone(), share.last.clone()))
@@ -239,7 +231,6 @@ impl Shared {
         locked: Option<(StoreId, LeaseId)>,
     ) -> Result<Prepared> {
         let (mut search, mut lowest) = (Search::new(self.patience), Timestamp::MAX);
-        let mut late = 0;
         loop {
             let (first, last) = request.ends().expect("a share has keys");
             let asked = match locked {
@@ -251,9 +242,7 @@ impl Shared {
                 return Err(locks_lost("A shard was split."));
             }
             let before = (request.writes).partition_point(|(key, _)| *key < asked.shard.start);
-            let limit = self.commit_limit(request.not_after).await?;
             let mut piece = request.copy();
-            piece.not_after = limit;
             piece.writes.drain(..before);
             let (server, lease) = (self.server(asked.store), locked.map(|(_, lease)| lease));
             match server
@@ -272,12 +261,6 @@ impl Shared {
                     }
                 }
                 Err(failure) if self.learns_of_split(&failure, &asked) => {}
-                // Only the horizon has passed, and that can be extended.
-                Err(Failure::Refused(Refusal::Late))
-                    if limit < request.not_after && late < LATE_ATTEMPTS =>
-                {
-                    late += 1
-                }
                 Err(failure @ (Failure::Unreachable(true) | Failure::Refused(Refusal::Late))) => {
                     return Err(final_error(failure, asked.shard.id));
                 }
@@ -287,19 +270,6 @@ impl Shared {
                 Err(failure) => self.learn_from(failure, &asked, &mut search)?,
             }
         }
-    }
-
-    /// Up to when these reads and locks stand.
-    pub(super) async fn promises(
-        self: &Arc<Self>,
-        txn: TxnId,
-        read_at: Timestamp,
-        reads: &[Span],
-        locks: &super::commit::Elsewhere,
-    ) -> Result<Timestamp> {
-        let reads = self.promise_reads(txn, read_at, reads.to_vec());
-        let (reads, locks) = futures::join!(reads, self.confirm(txn, locks));
-        Ok(reads?.min(locks?))
     }
 
     /// Has all shards promise that what was read stays as it is, up to the timestamp that is returned.

@@ -15,7 +15,6 @@
 //!
 //! A scope is often wider than what is read, so a shard that does not answer must not fail the snapshot. It is waited for until this node's
 //! clock has passed every timestamp that it can have given before the question (decision 73). Only then does the order rest on the bound on clocks.
-//! A snapshot of all shards does not wait for nodes that have been dead for some seconds (`canvass.rs`).
 //!
 //! For global tables and the catalog, a replica in this region answers in place of a lease holder in another one (`nearby.rs`).
 //!
@@ -54,10 +53,6 @@ impl Shared {
         let (least, is_standing) = self.least_timestamp(scope);
         let least = match (&least, self.node.max_lead()) {
             (MaybeReady::Pending(_), Some(lead)) => {
-                let least = match scope.is_all() && self.misses_a_shard() {
-                    true => MaybeReady::pending(Arc::clone(self).or_by_canvass(least)),
-                    false => least,
-                };
                 MaybeReady::pending(Arc::clone(self).or_by_clock(least, lead))
             }
             _ => least,
@@ -68,18 +63,6 @@ impl Shared {
         // The last commit may be older than the history that is kept.
         let node = Arc::clone(&self.node);
         least.map(move |least| least.map(|_| node.now()))
-    }
-
-    /// What the shards answer, or the nodes if they are sooner.
-    async fn or_by_canvass(
-        self: Arc<Self>,
-        answer: MaybeReady<Result<Timestamp>>,
-    ) -> Result<Timestamp> {
-        match select(answer, pin!(self.canvass())).await {
-            Either::Left((answer, _)) => answer,
-            Either::Right((Some(at), _)) => Ok(at),
-            Either::Right((None, answer)) => answer.await,
-        }
     }
 
     /// What the shards answer, or this node's time once `lead` has passed.
@@ -121,7 +104,6 @@ impl Shared {
         if !self.geography.is_spread() {
             return (self.ask_holders(&routes), false);
         }
-        let asked_at = self.node.peek();
         let (mut newest, mut near) = (Timestamp::ZERO, Vec::new());
         routes.retain(|route| {
             let Some((store, request)) = self.global_reads(route, scope) else {
@@ -153,13 +135,8 @@ impl Shared {
                 })
             }
         };
-        let shared = Arc::clone(self);
-        let least = answers.map(move |at| {
-            let at = at?.max(newest);
-            // A regional table's writer has no lock in the catalog's shard, and should not have to ask it again.
-            shared.extend_horizon(asked_at);
-            Ok(at.max(shared.node.catalog_changed()))
-        });
+        let node = Arc::clone(&self.node);
+        let least = answers.map(move |at| Ok(at?.max(newest).max(node.catalog_changed())));
         (least, is_standing)
     }
 

@@ -22,7 +22,7 @@ pub(super) struct Steps {
     /// By how much clocks may differ.
     pub bound: u64,
     /// How far a lease may reach beyond the last news of a peer, apart from that bound.
-    pub longest_lease: u64,
+    longest_lease: u64,
     origin: AtomicI64,
     /// The wall time at which a peer was last heard, before any step that does not count.
     noted_at: AtomicU64,

@@ -139,15 +139,10 @@ impl Link {
         if frame.len() > REQUEST_BYTES {
             return Err(Failure::Failed(too_large(frame.len())));
         }
-        if let Request::Commit { .. } = request {
-            // It may be carried out by a store that no other one hears.
-            self.node.note_contact(self.to);
-        }
         Ok(self.transport.call(self.to, frame))
     }
 
     fn take<T>(&self, answer: Bytes, take: fn(Response) -> Option<T>) -> Result<T, Failure> {
-        self.node.note_contact(self.to);
         let Some((stamp, outcome)) = decode_answer(answer) else {
             return Err(self.not_understood());
         };
@@ -244,14 +239,6 @@ impl ShardServer for RemoteShards {
             shards: shards.to_vec(),
         };
         self.ask(&request, timestamp)
-    }
-
-    fn contacts(&self) -> Answer<Vec<StoreId>> {
-        let request = Request::ReadTimestamp { shards: Vec::new() };
-        self.ask(&request, |response| match response {
-            Response::Contacts(stores) => Some(stores),
-            _ => None,
-        })
     }
 
     fn near_timestamp(&self, shard: ShardId, request: NearRequest) -> Answer<Timestamp> {

@@ -192,12 +192,6 @@ impl Service {
         encode_answer(stamp, outcome)
     }
 
-    fn contacts(&self) -> MaybeReady<Outcome> {
-        let contacts = self.node.contacts().map(Response::Contacts);
-        let unknown = || Error::new(SqlState::CANNOT_CONNECT_NOW, "the node has just started");
-        MaybeReady::ready(contacts.ok_or_else(|| unknown().into()))
-    }
-
     fn shards_for(&self, gateway: StoreId) -> Arc<dyn ShardServer> {
         if let Some(shards) = self.shards_by_gateway.read().get(&gateway) {
             return Arc::clone(shards);
@@ -214,10 +208,8 @@ impl Service {
         sent: Timestamp,
         request: Request,
     ) -> MaybeReady<Outcome> {
-        self.node.note_contact(from);
         let shards = self.shards_for(from);
         match request {
-            Request::ReadTimestamp { shards: of } if of.is_empty() => self.contacts(),
             Request::ReadTimestamp { shards: of } => {
                 shards.asked_by(from, &of);
                 respond(shards.read_timestamp(&of), Response::Timestamp)

@@ -9,8 +9,8 @@ use crate::lock_table::{Queue, Ticket, Waiting};
 use crate::near::Closing;
 use crate::shard_server::{Failure, Fate, Granted, LockedRows, OpenAnswer};
 use bytes::Bytes;
+use types::Timestamp;
 use types::codec::{Reader, put_bytes, put_varint};
-use types::{StoreId, Timestamp};
 
 const OK: u8 = 0;
 
@@ -30,7 +30,6 @@ const CLOSING: u8 = 13;
 const HOLDS: u8 = 14;
 const FLAG: u8 = 15;
 const CHANGES: u8 = 16;
-const CONTACTS: u8 = 17;
 
 /// Bytes that a row of a page takes at least: two lengths and a timestamp.
 const LEAST_ROW: usize = 10;
@@ -65,7 +64,6 @@ pub enum Response {
     LockedRows(LockedRows),
     Waits(Vec<Queue>),
     Holds(Vec<(Key, Key)>),
-    Contacts(Vec<StoreId>),
 }
 
 pub type Outcome = Result<Response, Failure>;
@@ -194,11 +192,6 @@ fn put_response(out: &mut Vec<u8>, response: &Response) {
             put_varint(out, holds.len() as u64);
             holds.iter().for_each(|hold| put_ends(out, hold));
         }
-        Response::Contacts(stores) => {
-            out.push(CONTACTS);
-            put_varint(out, stores.len() as u64);
-            stores.iter().for_each(|store| put_varint(out, store.0));
-        }
         Response::Waits(queues) => {
             out.push(WAITS);
             put_varint(out, queues.len() as u64);
@@ -247,7 +240,6 @@ fn response(reader: &mut Reader) -> Option<Response> {
             rows: list(reader, 2, version)?,
         }),
         HOLDS => Response::Holds(list(reader, 2, ends)?),
-        CONTACTS => Response::Contacts(list(reader, 1, |it| it.varint().map(StoreId))?),
         WAITS => Response::Waits(list(reader, LEAST_QUEUE, queue)?),
         _ => return None,
     })

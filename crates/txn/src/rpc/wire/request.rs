@@ -84,7 +84,6 @@ impl Patience {
 /// A call of [`crate::shard_server::ShardServer`]. The gateway is the node that sends it.
 #[derive(Debug)]
 pub enum Request {
-    /// Without shards it is the question of a canvass, and the answer names the store's contacts. Not for release 0.1.
     ReadTimestamp {
         shards: Vec<(ShardId, u64)>,
     },

@@ -433,7 +433,6 @@ fn response() -> impl Strategy<Value = Response> {
             .prop_map(|(at, catalog_before)| Response::Committed(Committed { at, catalog_before })),
         Just(()).prop_map(|()| Response::Done),
         any::<bool>().prop_map(Response::Flag),
-        vec(any::<u64>().prop_map(StoreId), 0..4).prop_map(Response::Contacts),
         option::of(vec((timestamp(), bytes()), 0..3))
             .prop_map(|keys| Response::Changes(keys.map_or(Changes::Unknown, Changes::Keys))),
         opened().prop_map(Response::Opened),
