@@ -1,4 +1,4 @@
-//! Large joins are ordered by statistics, and give the same rows for it (decision 78).
+//! Large joins are ordered by statistics, and give the same rows for it (decision 77).
 
 use super::World;
 use super::joins::by_rows;

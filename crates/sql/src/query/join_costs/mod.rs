@@ -1,4 +1,4 @@
-//! The order and the build sides of large hash joins, by the statistics of their tables (decision 78).
+//! The order and the build sides of large hash joins, by the statistics of their tables (decision 77).
 //!
 //! DataFusion joins tables as they are written, and takes most conditions to keep a fifth of the rows. This rule follows its choice:
 //! it estimates the rows of each step (`estimate`), puts neighbouring inner joins into a new order (`graph`), and has each join
