@@ -150,7 +150,7 @@ impl TimeZone {
     /// Seconds east of Greenwich at an instant (microseconds since 1970 UTC).
     pub fn offset_at(&self, utc_micros: i64) -> i32 {
         match self {
-            TimeZone::Utc => 0,
+            TimeZone::Utc | TimeZone::Named(chrono_tz::Etc::UTC | chrono_tz::UTC) => 0,
             TimeZone::Fixed(seconds) => *seconds,
             TimeZone::Named(zone) => zone
                 .offset_from_utc_datetime(&naive(utc_micros))
@@ -163,7 +163,7 @@ impl TimeZone {
     /// one after it, as in PostgreSQL.
     pub fn offset_of_local(&self, local_micros: i64) -> i32 {
         match self {
-            TimeZone::Utc => 0,
+            TimeZone::Utc | TimeZone::Named(chrono_tz::Etc::UTC | chrono_tz::UTC) => 0,
             TimeZone::Fixed(seconds) => *seconds,
             TimeZone::Named(zone) => {
                 let east =

@@ -204,7 +204,11 @@ pub(crate) fn cut(template: &str) -> Vec<Piece> {
             rest = &rest[2..];
             continue;
         }
-        if let Some((name, pattern)) = PATTERNS.iter().find(|(name, _)| begins_with(rest, name)) {
+        let initial = rest.as_bytes()[0];
+        let is_next = |name: &str| {
+            name.as_bytes()[0].eq_ignore_ascii_case(&initial) && begins_with(rest, name)
+        };
+        if let Some((name, pattern)) = PATTERNS.iter().find(|(name, _)| is_next(name)) {
             let written = &rest.as_bytes()[..name.len()];
             let case = if written[0].is_ascii_lowercase() {
                 Case::Lower
