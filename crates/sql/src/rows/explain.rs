@@ -184,7 +184,7 @@ impl Tree<'_> {
         if let Some(own) = &mut shown.measured {
             // Both are from samples.
             let inputs = shown.inputs.iter().filter_map(|it| it.measured);
-            own.nanos = own.nanos.max(inputs.map(|it| it.nanos).sum());
+            own.nanos = inputs.map(|it| it.nanos).fold(own.nanos, u64::max);
         }
         self.describe(node, &mut shown);
         shown.folded()

@@ -229,7 +229,14 @@ impl<'e> Execution<'e> {
         if let Some(staged) = self.staged.filter(|it| it.stages.contains_key(&node.id)) {
             return self.stage(staged, node.id, consumer);
         }
-        if self.stopwatch.is_off() {
+        // EXPLAIN has no line for such a step.
+        let only_computes = || match &node.operator {
+            Operator::Step(Step::Compute(values), _) => {
+                values.iter().all(|(_, it)| it.subqueries.is_empty())
+            }
+            _ => false,
+        };
+        if self.stopwatch.is_off() || only_computes() {
             return self.operate(node, consumer);
         }
         let mut lap = self.stopwatch.begin(node.id, self.work);
