@@ -85,6 +85,8 @@ pub(crate) struct Binder<'p> {
     pub has_effects: bool,
     /// A call of `set_config` has been bound, so a routine that follows cannot be called before the statement runs.
     pub changes_settings: bool,
+    /// One of those calls may change a setting that is not an application's own.
+    pub changes_built_in_settings: bool,
     /// Some that need the session for their rows. Either makes [`super::planner::AnalyzedQuery::has_effects`].
     pub calls_routines: bool,
     /// It has [`super::locking_calls`], which do not count for `has_effects`.
@@ -157,6 +159,7 @@ impl<'p> Binder<'p> {
             locks_by_calls: false,
             calls_itself: false,
             changes_settings: false,
+            changes_built_in_settings: false,
             calls_routines: false,
             locking: Vec::new(),
             qualifiers: BTreeSet::new(),

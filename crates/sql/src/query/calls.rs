@@ -213,7 +213,12 @@ impl Binder<'_> {
     pub(super) fn special_or_call(&mut self, name: &str, arguments: Vec<Typed>) -> Result<Typed> {
         self.has_effects |= matches!(name, "set_config" | "pg_notify" | "pg_export_snapshot")
             || blocking::is_advisory(name);
-        self.changes_settings |= name == "set_config";
+        if name == "set_config" {
+            self.changes_settings = true;
+            self.changes_built_in_settings |= !arguments
+                .first()
+                .is_some_and(super::in_order::is_custom_setting);
+        }
         match name {
             syntax::WITH_ELEMENT => self.with_element(arguments),
             syntax::WITH_SLICE => self.with_slice(arguments),

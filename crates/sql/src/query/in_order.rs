@@ -17,7 +17,7 @@ mod function;
 mod settings;
 
 pub(crate) use settings::reads_settings;
-pub(super) use settings::{changes_settings, follow_settings};
+pub(super) use settings::{changes_settings, follow_settings, is_custom_setting};
 
 use super::functions::FunctionUdf;
 use super::nested_function::{ListOf, SingleRow};

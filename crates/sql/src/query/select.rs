@@ -230,7 +230,7 @@ impl Binder<'_> {
                 *expr = replace(expr.clone(), &map)?;
             }
         }
-        if self.changes_settings {
+        if self.changes_built_in_settings {
             super::in_order::follow_settings(&mut all, &plan).map_err(from_datafusion)?;
         }
         // Back to where they came from.

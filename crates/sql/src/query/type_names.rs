@@ -12,7 +12,9 @@ use crate::context::ExprSettings;
 use crate::ddl::quote_ident;
 use crate::pg_catalog::names::split_qualified;
 use sqlparser::ast;
+use std::ops::Range;
 use syntax::KEPT;
+use syntax::lexer::{TokenKind, tokenize};
 use types::{Error, Result, SqlState, SqlType};
 
 /// Finds a type that is not built in, by its schema, if one is written, and its name.
@@ -276,88 +278,110 @@ pub fn kept_id(name: &str) -> Option<ObjectId> {
     name.rsplit_once(KEPT)?.1.parse().ok()
 }
 
+/// What [`kept_name`] made, in a definition's text.
+struct Kept<'t> {
+    name: &'t str,
+    oid: ObjectId,
+    /// With its double quotes.
+    place: Range<usize>,
+    /// It is the whole of a string constant.
+    is_string: bool,
+}
+
+/// A part of a string, as in `'{"title": "Order #16400"}'`, is none.
+fn kept_names(text: &str) -> Result<Vec<Kept<'_>>> {
+    if !text.contains(KEPT) {
+        return Ok(Vec::new());
+    }
+    let found = tokenize(text)?.into_iter().filter_map(|token| {
+        let place = match token.kind {
+            TokenKind::QuotedName => token.start()..token.end(),
+            TokenKind::String => token.start() + 1..token.end() - 1,
+            _ => return None,
+        };
+        let (name, oid) = kept_parts(text[place.clone()].strip_prefix('"')?.strip_suffix('"')?)?;
+        (!name.contains('"')).then_some(Kept {
+            name,
+            oid,
+            place,
+            is_string: token.kind == TokenKind::String,
+        })
+    });
+    Ok(found.collect())
+}
+
 /// Whether a definition's text has a type that a user made.
 pub fn mentions(text: &str, oid: ObjectId) -> bool {
     text.contains(&format!("{KEPT}{oid}\""))
+        && !kept_names(text).is_ok_and(|all| all.iter().all(|it| it.oid != oid))
 }
 
 /// The text of a definition with the names that its types have now.
 pub fn shown(text: &str, catalog: &Catalog, database: ObjectId, search_path: &[String]) -> String {
-    let mut out = String::with_capacity(text.len());
-    let mut rest = text;
-    while let Some(at) = rest.find(KEPT) {
-        let after = &rest[at + KEPT.len()..];
-        let digits = after.bytes().take_while(u8::is_ascii_digit).count();
-        let oid = after[..digits].parse().ok();
-        let oid = oid.filter(|oid| !catalog.is_elsewhere(*oid, database));
-        let extension = oid.and_then(|oid| {
-            catalog
-                .extension(oid)
-                .or_else(|| catalog.extension_of_type(database, oid))
-        });
-        if let (Some(extension), Some(open)) = (extension, rest[..at].rfind('"'))
-            && after[digits..].starts_with('"')
-        {
-            out.push_str(&rest[..open]);
-            out.push_str(&catalog.member_name(extension, search_path, &rest[open + 1..at]));
-            rest = &after[digits + 1..];
+    let (mut out, mut copied) = (String::with_capacity(text.len()), 0);
+    for kept in kept_names(text).unwrap_or_default() {
+        let name = present_name(&kept, catalog, database, search_path);
+        let (Some(mut name), Some(mut before)) = (name, text.get(copied..kept.place.start)) else {
             continue;
-        }
-        if let (Some(own), Some(open)) = (
-            oid.and_then(|oid| catalog.lesser(oid)),
-            rest[..at].rfind('"'),
-        ) && let Some(behind) = after[digits..].strip_prefix('"')
+        };
+        copied = kept.place.end;
+        if kept.is_string {
+            name = name.replace('\'', "''");
+        } else if let Some(operator) = catalog.lesser(kept.oid)
+            && let Some(bare) = before.strip_suffix("OPERATOR(")
+            && let Some(symbol) = text[copied..].find(')')
         {
-            let (before, name) = (&rest[..open], catalog.lesser_name(search_path, own));
-            let operator = before.strip_suffix("OPERATOR(").zip(behind.split_once(')'));
-            let (before, name, behind) = match operator {
-                Some((before, (_, behind))) if name == own.name => (before, name, behind),
-                Some((_, (_, behind))) => (before, name + ")", behind),
-                // It stands in a string.
-                None => (before, name.replace('\'', "''"), behind),
-            };
-            out.extend([before, &name]);
-            rest = behind;
-            continue;
-        }
-        let named = oid.and_then(|oid| match catalog.routine(oid) {
-            Some(routine) => Some(catalog.routine_name(search_path, routine)),
-            None => Some(match catalog.any_type(oid) {
-                Some(named) => catalog.type_name(search_path, &named),
-                None => {
-                    catalog.collation_name(database, search_path, catalog.collation(database, oid)?)
-                }
-            }),
-        });
-        let named = named.or_else(|| sequence_in_string(catalog, search_path, oid?));
-        match (named, rest[..at].rfind('"')) {
-            (Some(named), Some(open)) if after[digits..].starts_with('"') => {
-                out.push_str(&rest[..open]);
-                out.push_str(&named);
-                rest = &after[digits + 1..];
-            }
-            _ => {
-                out.push_str(&rest[..at + KEPT.len()]);
-                rest = after;
+            copied += symbol;
+            if name == operator.name {
+                (before, copied) = (bare, copied + 1);
             }
         }
+        out.extend([before, name.as_str()]);
     }
-    out.push_str(rest);
-    out
+    out + &text[copied..]
 }
 
-/// A sequence's name as it stands in a constant of type `regclass`.
-fn sequence_in_string(catalog: &Catalog, search_path: &[String], oid: ObjectId) -> Option<String> {
-    let sequence = catalog.sequence(oid)?;
+fn present_name(
+    kept: &Kept<'_>,
+    catalog: &Catalog,
+    database: ObjectId,
+    search_path: &[String],
+) -> Option<String> {
+    let oid = kept.oid;
+    if catalog.is_elsewhere(oid, database) {
+        return None;
+    }
+    let extension = (catalog.extension(oid)).or_else(|| catalog.extension_of_type(database, oid));
+    Some(if let Some(extension) = extension {
+        catalog.member_name(extension, search_path, kept.name)
+    } else if let Some(own) = catalog.lesser(oid) {
+        catalog.lesser_name(search_path, own)
+    } else if kept.is_string {
+        sequence_name(kept, catalog, search_path)?
+    } else if let Some(routine) = catalog.routine(oid) {
+        catalog.routine_name(search_path, routine)
+    } else if let Some(named) = catalog.any_type(oid) {
+        catalog.type_name(search_path, &named)
+    } else {
+        catalog.collation_name(database, search_path, catalog.collation(database, oid)?)
+    })
+}
+
+/// No stored text has a sequence so, hence its kept name is its present one.
+fn sequence_name(kept: &Kept<'_>, catalog: &Catalog, search_path: &[String]) -> Option<String> {
+    let sequence = catalog.sequence(kept.oid)?;
+    if sequence.name.replace(['\'', '\\', '"'], "_") != kept.name {
+        return None;
+    }
     let found = catalog.resolve(sequence.database, search_path, None, &sequence.name);
     let mut name = quote_ident(&sequence.name);
-    if found.is_none_or(|it| it.oid() != oid) {
+    if found.is_none_or(|it| it.oid() != kept.oid) {
         name = format!(
             "{}.{name}",
             quote_ident(&catalog.schema(sequence.schema)?.name)
         );
     }
-    Some(name.replace('\'', "''"))
+    Some(name)
 }
 
 /// The name and the object id in a name that [`kept_name`] made.

@@ -9,6 +9,7 @@
 
 use super::{has_call, is_volatile_routine, once, plan_has_call};
 use crate::direct::Scalar;
+use crate::functions::extensions::AVAILABLE;
 use crate::functions::{ScalarFunction, Volatility};
 use crate::query::CastUdf;
 use crate::query::formulas::{PRESENT, with_present_settings};
@@ -38,6 +39,19 @@ pub(crate) fn reads_settings(function: &ScalarFunction) -> bool {
 
 pub(super) fn sets(function: &ScalarFunction) -> bool {
     function.name == "set_config"
+}
+
+/// Whether it is a constant such as `'app.tenant'`. Only `current_setting` reads those, so other calls need no new copies.
+pub(in crate::query) fn is_custom_setting(name: &Typed) -> bool {
+    let Expr::Literal(value, _) = &name.expr else {
+        return false;
+    };
+    let parts = value
+        .try_as_str()
+        .flatten()
+        .and_then(|it| it.split_once('.'));
+    let mut taken = AVAILABLE.iter().map(|it| it.name).chain(["phantom"]);
+    parts.is_some_and(|(prefix, _)| !taken.any(|it| it.eq_ignore_ascii_case(prefix)))
 }
 
 /// Makes the stable calls of a select list follow a `set_config` in it or in its input.
