@@ -74,7 +74,7 @@ async fn scans_leave_out_only_rows_that_no_join_needs() {
             assert_eq!(plan.contains("join_keys="), is_filtered, "{plan}");
         }
     }
-    // Each node sends the rows of two keys, and few others.
+    // The gateway's slice gives the rows of two keys, and few others. The other nodes send sums.
     let plan = world
         .measured(&format!("{sums} keys JOIN facts f USING (k)"))
         .await;
@@ -87,7 +87,7 @@ async fn scans_leave_out_only_rows_that_no_join_needs() {
             .parse::<u32>()
             .ok()
     });
-    assert!((72..3600).contains(&sent.sum::<u32>()), "{plan}");
+    assert!((18..900).contains(&sent.sum::<u32>()), "{plan}");
     world.end().await;
 }
 
@@ -95,8 +95,11 @@ async fn scans_leave_out_only_rows_that_no_join_needs() {
 async fn no_expression_sees_a_group_that_has_lost_rows() {
     let mut world = world().await;
     // The filter is of no use on the first pages, so only later rows of group 5 are left out.
+    // With the last thousand groups, the join builds on `keys`.
     let table = "CREATE TABLE skewed (id int PRIMARY KEY, k int);
-        INSERT INTO skewed SELECT id, CASE WHEN id BETWEEN 2 AND 9000 OR id = 35999 THEN 7 ELSE 5 END FROM facts";
+        INSERT INTO skewed SELECT id, CASE WHEN id BETWEEN 2 AND 9000 OR id = 35999 THEN 7 ELSE 5 END FROM facts;
+        INSERT INTO skewed SELECT g, g FROM generate_series(40001, 41000) g;
+        ANALYZE skewed";
     world.client.ok(table).await;
     let groups = "SELECT k, 1 / (max(id) / 35000) AS one FROM skewed GROUP BY k";
     let sql = format!("SELECT sum(one) FROM keys JOIN ({groups}) g USING (k)");

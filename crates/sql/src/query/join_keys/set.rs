@@ -10,6 +10,8 @@ const MAX_BITS: u64 = 8 << 20;
 const SMALL_BITS: u64 = 64 << 10;
 /// Bits for each key where keys are hashed: one other key in 32 seems to be there.
 const BITS_PER_KEY: u64 = 32;
+/// The same for few keys, up to [`SMALL_BITS`] in all. Otherwise most of the rows that pass would have other keys.
+const BITS_PER_RARE_KEY: u64 = 256;
 /// A bit for each number may take so many times the room of hashed keys: it is exact, and read in order by sorted keys.
 const EXACT_FACTOR: u64 = 8;
 /// 2^64 divided by the golden ratio (Knuth, The Art of Computer Programming, section 6.4).
@@ -34,7 +36,10 @@ impl KeySet {
     pub fn of(keys: &[i64]) -> KeySet {
         let least = keys.iter().copied().min().unwrap_or(0);
         let greatest = keys.iter().copied().max().unwrap_or(0);
-        let hashed_bits = (keys.len() as u64 * BITS_PER_KEY).next_power_of_two();
+        let count = keys.len() as u64;
+        let hashed_bits = SMALL_BITS
+            .clamp(count * BITS_PER_KEY, count * BITS_PER_RARE_KEY)
+            .next_power_of_two();
         let range = greatest.abs_diff(least);
         let is_exact = range < (hashed_bits * EXACT_FACTOR).clamp(SMALL_BITS, MAX_BITS);
         let (least, bits) = match is_exact {
