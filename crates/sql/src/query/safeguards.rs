@@ -4,6 +4,8 @@
 //! what it knows of the rows (`findings/datafusion-sorts-moved-and-dropped.sh`):
 //!
 //! - below the side of an outer join that gets NULLs, whose constants it would take for constants of the join, and not sort by;
+//! - below the right side of a join that forgets its constants: a sort by them would be dropped there, and be missed above
+//!   (`findings/datafusion-join-forgets-constant.sh`);
 //! - above OFFSET without LIMIT, below which it would move a sort;
 //! - below a window that collects values, which it would compute backwards to spare a sort.
 //!
@@ -17,7 +19,7 @@ use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::common::{JoinSide, JoinType, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::Operator;
-use datafusion::physical_expr::expressions::{BinaryExpr, CaseExpr, lit};
+use datafusion::physical_expr::expressions::{BinaryExpr, CaseExpr, Literal, lit};
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr::window::{
     PlainAggregateWindowExpr, SlidingAggregateWindowExpr, WindowExpr,
@@ -142,7 +144,9 @@ fn guarded(step: Step) -> Result<Transformed<Step>> {
     }
     let collects = windows_of(&step).iter().any(collects);
     let is_hidden = |at: usize, input: &Step| {
-        collects || gets_nulls(&step, at) && !input.equivalence_properties().constants().is_empty()
+        collects
+            || gets_nulls(&step, at) && !input.equivalence_properties().constants().is_empty()
+            || at == 1 && forgets_constants(&step, input)
     };
     let inputs = || step.children().into_iter().enumerate();
     if !inputs().any(|(at, input)| is_hidden(at, input)) {
@@ -167,6 +171,18 @@ fn gets_nulls(step: &Step, input: usize) -> bool {
         Some(JoinType::Right) => input == 0,
         kind => kind == Some(JoinType::Full),
     }
+}
+
+/// Of its right input's constants a join keeps only those that a condition has compared with a literal.
+fn forgets_constants(step: &Step, right: &Step) -> bool {
+    let group = right.equivalence_properties().eq_group();
+    step.is::<HashJoinExec>()
+        && group.iter().any(|class| {
+            let is_computed = |it: &Term| {
+                it.downcast_ref::<Literal>().is_none() && group.is_expr_constant(it).is_some()
+            };
+            class.iter().all(is_computed)
+        })
 }
 
 fn windows_of(step: &Step) -> &[Arc<dyn WindowExpr>] {
