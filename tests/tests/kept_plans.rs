@@ -120,6 +120,25 @@ async fn explain_analyze_keeps_its_plan_until_a_definition_concerns_it() {
     world.end().await;
 }
 
+#[tokio::test]
+async fn explain_analyze_shows_the_plan_that_other_literals_have_left() {
+    let query = |id: i32| format!("SELECT sum(b.v) FROM t a JOIN t b USING (id) WHERE a.id = {id}");
+    let explain = |id| format!("EXPLAIN ANALYZE {}", query(id));
+    let world = World::new().await;
+    let (mut keeper, mut definer) = (client(&world, 0).await, world.client(1).await);
+    definer.ok(OBJECTS).await;
+    keeper.ok("SET ROLE reader").await;
+    keeper.ok(&query(1)).await;
+    keeper.ok(&explain(2)).await;
+    let made = world.gateways[0].plans.made();
+    let plan = keeper.ok(&explain(3)).await.concat();
+    assert!(plan.contains("id = 3)"), "{plan}");
+    assert_eq!(world.gateways[0].plans.made(), made);
+    definer.ok("REVOKE SELECT ON t FROM reader").await;
+    assert_eq!(keeper.fails(&explain(4)).await, "42501");
+    world.end().await;
+}
+
 /// The first plan of the block knows another `p` than its snapshot does.
 #[tokio::test]
 async fn an_old_plan_does_not_date_the_names_of_a_block() {

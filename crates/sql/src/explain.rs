@@ -11,6 +11,8 @@ use types::{Datum, SqlType};
 
 /// What PostgreSQL takes a value of varying length for without statistics.
 const GUESSED_VALUE_BYTES: usize = 32;
+/// What the estimates and measurements of a step usually take in its line.
+const NUMBERS_BYTES: usize = 96;
 
 /// A step of any executor's plan.
 #[derive(Default)]
@@ -85,7 +87,7 @@ impl PlanNode {
 
     /// The same, said to work on a table.
     pub fn on(mut self, table: &str) -> PlanNode {
-        self.label += &format!(" on {table}");
+        self.label.extend([" on ", table]);
         self.properties.push(("Relation Name", table.into()));
         self
     }
@@ -185,35 +187,35 @@ impl PlanNode {
     }
 
     fn write(&self, depth: usize, options: ExplainOptions, lines: &mut Vec<String>) {
-        let arrow = match depth {
-            0 => String::new(),
-            _ => format!("{}->  ", " ".repeat(6 * depth - 4)),
-        };
-        let mut line = arrow + &self.label;
-        if let Some(it) = self.estimated.filter(|_| options.costs) {
-            line += &format!(
-                "  (cost={:.2}..{:.2} rows={:.0} width={})",
-                it.startup_cost,
-                it.total_cost,
-                it.rows.max(1.0),
-                self.width
-            );
-        }
-        line += &match self.measured {
-            None => String::new(),
-            Some(Measured { loops: 0, .. }) => " (never executed)".into(),
-            Some(it) if options.timing => format!(
-                " (actual time={:.3} rows={} loops={})",
-                it.millis(),
-                it.loop_rows(),
-                it.loops
-            ),
-            Some(it) => format!(" (actual rows={} loops={})", it.loop_rows(), it.loops),
-        };
-        lines.push(line);
         let indent = " ".repeat(6 * depth + 2);
+        let mut line = String::with_capacity(indent.len() + self.label.len() + NUMBERS_BYTES);
+        if depth > 0 {
+            line.extend([&indent[6..], "->  "]);
+        }
+        line += &self.label;
+        if let Some(it) = self.estimated.filter(|_| options.costs) {
+            push_number(&mut line, "  (cost=", it.startup_cost, 2);
+            push_number(&mut line, "..", it.total_cost, 2);
+            push_number(&mut line, " rows=", it.rows.max(1.0), 0);
+            push_number(&mut line, " width=", self.width as f64, 0);
+            line.push(')');
+        }
+        match self.measured {
+            None => {}
+            Some(Measured { loops: 0, .. }) => line += " (never executed)",
+            Some(it) => {
+                line += " (actual";
+                if options.timing {
+                    push_number(&mut line, " time=", it.millis(), 3);
+                }
+                push_number(&mut line, " rows=", it.loop_rows() as f64, 0);
+                push_number(&mut line, " loops=", it.loops as f64, 0);
+                line.push(')');
+            }
+        }
+        lines.push(line);
         for (name, value) in &self.details {
-            lines.push(format!("{indent}{name}: {}", plain(value)));
+            lines.push([indent.as_str(), name, ": ", &plain(value)].concat());
         }
         lines.extend(self.notes.iter().map(|note| format!("{indent}{note}")));
         for input in &self.inputs {
@@ -331,6 +333,19 @@ impl Explanation {
                 ]
             })
             .map(|(name, nanos)| (name, nanos as f64 / 1e6))
+    }
+}
+
+/// Through an integer: floats are slow to format, which shows beside a short query.
+fn push_number(line: &mut String, before: &str, number: f64, decimals: usize) {
+    let scaled = (number * 10_f64.powi(decimals as i32)).round_ties_even() as u128;
+    let mut buffer = itoa::Buffer::new();
+    let digits = buffer.format(scaled);
+    line.push_str(before);
+    line.extend((digits.len()..=decimals).map(|_| '0'));
+    line.push_str(digits);
+    if decimals > 0 {
+        line.insert(line.len() - decimals, '.');
     }
 }
 

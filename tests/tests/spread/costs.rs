@@ -18,6 +18,13 @@ async fn world() -> World {
     world
 }
 
+/// Its rows.
+fn largest_join(plan: &str) -> u32 {
+    let joins = plan.lines().filter(|it| it.contains("HashJoinExec"));
+    let rows = |line: &str| line.rsplit_once("rows=")?.1.strip_suffix(')')?.parse().ok();
+    joins.filter_map(rows).max().expect("a join has run")
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_join_begins_where_few_rows_are() {
     let mut world = world().await;
@@ -34,9 +41,7 @@ async fn a_join_begins_where_few_rows_are() {
             assert_eq!(world.rows(spread, &sql).await, expected, "{sql}");
         }
         let plan = world.measured(&sql).await;
-        let joins = plan.lines().filter(|it| it.contains("HashJoinExec"));
-        let rows = joins.filter_map(|it| it.rsplit_once("rows=")?.1.strip_suffix(')')?.parse::<u32>().ok());
-        assert!(rows.max().is_some_and(|most| most <= 240), "{plan}");
+        assert!(largest_join(&plan) <= 240, "{plan}");
     }
     world.end().await;
 }
@@ -56,6 +61,75 @@ async fn a_join_does_not_build_on_what_may_not_fit() {
         ("SELECT count(*) FROM (SELECT a.id FROM facts a JOIN facts b USING (n) JOIN facts c ON c.n = b.n JOIN facts d ON d.n = c.n LIMIT 5) x".into(), "5"),
     ] {
         assert_eq!(world.rows("off", &sql).await, [expected], "{sql}");
+    }
+    world.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plan_that_meets_far_more_rows_is_replaced() {
+    let mut world = world().await;
+    // Each is taken to keep half of the shops, and keeps all.
+    let all = Vec::from_iter((1..11).map(|it| format!("s.id + {it} > s.n"))).join(" AND ");
+    let sql = |towns: u32| {
+        format!(
+            "SELECT count(*) FROM shops s JOIN facts f ON f.k = s.id JOIN towns t ON t.id = f.id WHERE {all} AND t.n < {towns}"
+        )
+    };
+    world.client.ok("SET phantom.spread = off").await;
+    let wrong = world.measured(&sql(20)).await;
+    assert!(
+        wrong.contains("estimated_rows=1\n") && largest_join(&wrong) > 20_000,
+        "{wrong}"
+    );
+    // For other constants, too.
+    for towns in [20, 19] {
+        let plan = world.measured(&sql(towns)).await;
+        assert!(largest_join(&plan) < 100, "{plan}");
+    }
+    assert_eq!(world.rows("always", &sql(20)).await, ["99"]);
+    world
+        .client
+        .ok("CREATE ROLE other SUPERUSER; SET ROLE other; SET phantom.spread = off")
+        .await;
+    assert!(largest_join(&world.measured(&sql(20)).await) > 20_000);
+    world.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_all_rows_of_a_side_lower_its_estimate() {
+    let mut world = world().await;
+    let sql = |shop: &str| {
+        format!(
+            "SELECT count(*) FROM facts f JOIN shops s ON s.id = f.k WHERE s.id::text || '' LIKE '{shop}'"
+        )
+    };
+    let estimates = |plan: String| {
+        let rows = |line: &str| line.split_once("estimated_rows=")?.1.parse::<u32>().ok();
+        Vec::from_iter(plan.lines().filter_map(rows))
+    };
+    for (spread, shop) in [("off", "7"), ("always", "8")] {
+        world
+            .client
+            .ok(&format!("SET phantom.spread = {spread}"))
+            .await;
+        assert!(estimates(world.measured(&sql(shop)).await)[0] > 100);
+        // The join's keys have kept nearly all facts from being counted.
+        let second = estimates(world.measured(&sql(shop)).await);
+        assert!(matches!(second[..], [1, (16_000..)]), "{second:?}");
+    }
+    world.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_join_is_ordered_by_a_constant_of_its_probe_side() {
+    let mut world = world().await;
+    let join = "(SELECT id, 11 AS n FROM facts) f JOIN towns t USING (id)";
+    for sql in [
+        format!("SELECT f.n, t.n FROM {join} ORDER BY 1"),
+        format!("SELECT t.n, rank() OVER (ORDER BY f.n) FROM {join}"),
+    ] {
+        let expected = by_rows(&mut world, &sql).await;
+        assert_eq!(world.rows("always", &sql).await, expected, "{sql}");
     }
     world.end().await;
 }

@@ -18,6 +18,7 @@ use super::tail::{JoinedAtNodes, Tail};
 use crate::query::one_input::OneInput;
 use crate::walk::Walk;
 use datafusion::common::config::ConfigOptions;
+use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{JoinType, Result};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
@@ -57,6 +58,18 @@ impl PhysicalOptimizerRule for BroadcastJoins {
     fn schema_check(&self) -> bool {
         true
     }
+}
+
+/// Whether rows that nodes have joined may pass a step by.
+pub(crate) fn is_within_tail(step: &Plan) -> Result<bool> {
+    let (mut begun, mut ended) = (0, 0);
+    step.apply(|below| {
+        let spread = below.downcast_ref::<SpreadExec>();
+        begun += usize::from(spread.is_some_and(|it| it.tail.is_some()));
+        ended += usize::from(below.is::<OneInput<JoinedAtNodes>>());
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(begun > ended)
 }
 
 /// From the top, so that tails are as long as they can be. `is_mixed`: the step above mixes the partitions of this one.

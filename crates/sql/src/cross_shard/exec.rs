@@ -7,6 +7,7 @@ use super::tail::Tail;
 use crate::context::StatementContext;
 use crate::instance::Instance;
 use crate::query::TableData;
+use crate::query::join_costs::Mark;
 use crate::query::join_keys::KeyFilter;
 use crate::query::scan::{Scanned, guessed_statistics};
 use datafusion::arrow::datatypes::SchemaRef;
@@ -21,7 +22,7 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties, displayable,
 };
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use txn::kv::{Key, Span};
 use types::StoreId;
 
@@ -69,6 +70,7 @@ pub(crate) struct SpreadExec {
     pub(super) tail: Option<Arc<Tail>>,
     pub(super) counts: Arc<NodeCounts>,
     tells_facts: bool,
+    mark: Arc<OnceLock<Mark>>,
     properties: Arc<PlanProperties>,
 }
 
@@ -87,6 +89,7 @@ impl SpreadExec {
             tail: None,
             counts: Arc::default(),
             tells_facts: false,
+            mark: Arc::default(),
             properties: Arc::new(properties.with_scheduling_type(SchedulingType::Cooperative)),
         }
     }
@@ -118,6 +121,8 @@ impl SpreadExec {
                 .collect(),
             rows: source.rows,
             bounded: source.bounded,
+            key_filters: &self.key_filters,
+            mark: &self.mark,
         }
     }
 

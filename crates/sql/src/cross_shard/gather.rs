@@ -165,7 +165,10 @@ impl Job {
         let key_bytes = source.span_rows() * KEY_BYTES_PER_ROW;
         let keys = spread.key_filters.iter().filter_map(|filter| {
             let set = filter.keys.set()?;
-            (set.words.inner().len() <= key_bytes).then(|| Keys::new(filter.column, set))
+            (set.words.inner().len() <= key_bytes).then(|| {
+                filter.keys.note_use();
+                Keys::new(filter.column, set)
+            })
         });
         let memory_bytes = match task.memory_pool().memory_limit() {
             MemoryLimit::Finite(bytes) => bytes,

@@ -56,7 +56,7 @@ mod slice;
 mod tail;
 mod wire;
 
-pub(crate) use broadcast::BroadcastJoins;
+pub(crate) use broadcast::{BroadcastJoins, is_within_tail};
 pub(crate) use exec::SpreadExec;
 pub(crate) use placement::{Placement, place};
 pub(crate) use pushdown::PushToNodes;

@@ -1,11 +1,13 @@
 //! Compiled expressions as text for people: close to SQL, but not meant to be read back.
 
+use crate::catalog::descriptor::Table;
 use crate::ddl::quote_ident;
 use crate::direct::Scalar;
 use crate::direct::scalar::{LikeKind, Truth, is_large};
 use crate::functions::ScalarFunction;
 use crate::functions::comparison::Comparison;
 use crate::functions::operators::type_of_datum;
+use std::sync::Arc;
 use types::{Datum, SqlType};
 
 /// A longer text is cut. Computed columns stand for their expressions, so without a bound texts could double at each step.
@@ -13,25 +15,63 @@ const MAX_TEXT_BYTES: usize = 1000;
 
 /// What the places of a row are called.
 #[derive(Default)]
-pub struct Names(Vec<Option<String>>);
+pub struct Names {
+    places: Vec<Option<String>>,
+    /// Each with its first place and its name. Few of their columns are shown.
+    tables: Vec<(usize, String, Arc<Table>)>,
+    /// Their values, if those are known.
+    parameters: Vec<String>,
+}
 
 impl FromIterator<String> for Names {
     fn from_iter<I: IntoIterator<Item = String>>(names: I) -> Names {
-        Names(names.into_iter().map(Some).collect())
+        Names {
+            places: names.into_iter().map(Some).collect(),
+            ..Names::default()
+        }
     }
 }
 
 impl Names {
-    pub fn set(&mut self, place: usize, name: String) {
-        if self.0.len() <= place {
-            self.0.resize(place + 1, None);
+    /// Of a row that begins with so many parameters. A generic plan has no `values`.
+    pub fn of_parameters(count: usize, values: &[Datum]) -> Names {
+        let mut names = Names {
+            parameters: values.iter().take(count).map(literal).collect(),
+            ..Names::default()
+        };
+        for number in 0..count {
+            names.set(number, names.parameter(number));
         }
-        self.0[place] = Some(cut(name));
+        names
+    }
+
+    pub fn set(&mut self, place: usize, name: String) {
+        if self.places.len() <= place {
+            self.places.resize(place + 1, None);
+        }
+        self.places[place] = Some(cut(name));
+    }
+
+    /// From `first` on, the places are those of a table's columns and its `ctid`.
+    pub fn set_table(&mut self, first: usize, name: &str, table: &Arc<Table>) {
+        self.tables
+            .push((first, quote_ident(name), Arc::clone(table)));
     }
 
     pub fn get(&self, place: usize) -> String {
-        let known = self.0.get(place).cloned().flatten();
+        let of_table = |(first, name, table): &(usize, String, Arc<Table>)| {
+            let mut columns = table.columns.iter().map(|it| &*it.name).chain(["ctid"]);
+            let column = quote_ident(columns.nth(place.checked_sub(*first)?)?);
+            Some([name.as_str(), ".", &column].concat())
+        };
+        let known = self.places.get(place).cloned().flatten();
+        let known = known.or_else(|| self.tables.iter().rev().find_map(of_table));
         known.unwrap_or_else(|| "?column?".into())
+    }
+
+    fn parameter(&self, number: usize) -> String {
+        let value = self.parameters.get(number).cloned();
+        value.unwrap_or_else(|| format!("${}", number + 1))
     }
 
     pub fn text(&self, scalar: &Scalar) -> String {
@@ -40,7 +80,7 @@ impl Names {
         cut(match scalar {
             Scalar::Column(place) => self.get(*place),
             Scalar::Constant(value) => literal(value),
-            Scalar::Parameter(number) => format!("${}", number + 1),
+            Scalar::Parameter(number) => self.parameter(*number),
             Scalar::Field(number, field) => format!("${}.f{}", number + 1, field + 1),
             Scalar::Compare {
                 comparison,

@@ -5,6 +5,7 @@
 //! (`a >= 5`, and the greatest known is 5), it takes the column for a constant and sorts by it no more. So scans tell
 //! them only while joins are chosen ([`JoinsByFacts`]).
 
+use super::join_costs::Chooser;
 use super::scan::ScanExec;
 use crate::cross_shard::SpreadExec;
 use crate::walk::Walk;
@@ -44,8 +45,13 @@ impl PhysicalOptimizerRule for JoinsByFacts {
         if !plan.exists(|node| Ok(node.children().len() > 1))? {
             return Ok(plan);
         }
+        let chooser = Chooser::new(&plan, config)?;
         let chosen = self.0.optimize(telling(plan, true)?, config)?;
-        super::join_costs::choose(telling(chosen, false)?, config)
+        let chosen = telling(chosen, false)?;
+        match chooser {
+            Some(chooser) => chooser.choose(chosen),
+            None => Ok(chosen),
+        }
     }
 
     fn name(&self) -> &str {

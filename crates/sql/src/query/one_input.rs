@@ -37,7 +37,7 @@ pub(crate) trait Passing: Clone + fmt::Debug + Send + Sync + 'static {
 pub(crate) struct OneInput<P> {
     input: Arc<dyn ExecutionPlan>,
     properties: Arc<PlanProperties>,
-    does: P,
+    pub does: P,
 }
 
 impl<P: Passing> OneInput<P> {

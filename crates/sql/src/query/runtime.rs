@@ -85,6 +85,7 @@ impl Runtime {
         physical.push(Arc::new(super::join_keys::FilterByJoinKeys));
         physical.push(Arc::new(crate::cross_shard::PushToNodes));
         physical.push(Arc::new(crate::cross_shard::BroadcastJoins));
+        physical.push(Arc::new(super::join_costs::CountSides));
         physical.push(Arc::new(super::text_comparisons::CompareTexts));
         physical.push(Arc::new(super::pauses::Pauses));
         physical.push(Arc::new(Bounded));

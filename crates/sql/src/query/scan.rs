@@ -6,6 +6,7 @@
 use super::columns::{ColumnCache, Page, page_span};
 use super::decode::ColumnDecoder;
 use super::errors::external;
+use super::join_costs::Mark;
 use super::join_keys::{KeyFilter, Sieve};
 use crate::arrow_bridge::array_from_datums;
 use crate::catalog::descriptor::Table;
@@ -28,8 +29,8 @@ use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, Partitioning, PlanProperties,
 };
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use txn::kv::{Key, Span};
 use types::{Datum, SqlType};
@@ -139,6 +140,8 @@ pub(crate) struct Scanned<'s> {
     pub rows: usize,
     /// Conditions on the key narrow it.
     pub bounded: bool,
+    pub key_filters: &'s [KeyFilter],
+    pub mark: &'s OnceLock<Mark>,
 }
 
 /// See the module.
@@ -150,6 +153,7 @@ pub struct ScanExec {
     columns: Vec<ColumnStatistics>,
     /// See [`super::facts::JoinsByFacts`].
     tells_facts: bool,
+    mark: Arc<OnceLock<Mark>>,
     key_filters: Vec<KeyFilter>,
     properties: Arc<PlanProperties>,
     metrics: ExecutionPlanMetricsSet,
@@ -182,6 +186,7 @@ impl ScanExec {
             partitions,
             columns,
             tells_facts: false,
+            mark: Arc::default(),
             key_filters: Vec::new(),
             metrics: ExecutionPlanMetricsSet::new(),
         }
@@ -210,6 +215,8 @@ impl ScanExec {
             positions,
             rows: self.rows()?,
             bounded: self.scan.bounded,
+            key_filters: &self.key_filters,
+            mark: &self.mark,
         })
     }
 

@@ -16,7 +16,7 @@ use crate::direct::scalar::is_large;
 use crate::query::{AnalyzedQuery, Runtime, virtual_table};
 use crate::response::RowSource;
 use crate::routines::replay::{self, Wanted};
-use crate::statistics::TableStatistics;
+use crate::statistics::{TableStatistics, WRONG_BY};
 use crate::table_codec::{Spans, prefix_span};
 use datafusion::logical_expr::LogicalPlan;
 use parking_lot::RwLock;
@@ -27,7 +27,6 @@ use std::time::Duration;
 use txn::kv::{Key, Value};
 use types::{Datum, Error, MaybeReady, Result, SqlState, key};
 
-const WRONG_BY: f64 = 100.0;
 const PATIENCE: f64 = 3.0;
 /// A query with so many may take long to plan, which is work for the threads that compute.
 const MANY_SCANS: usize = 8;
@@ -106,7 +105,7 @@ pub(super) struct Kept {
 #[derive(Clone, Copy)]
 pub struct Request<'a> {
     pub(super) query: &'a AnalyzedQuery,
-    params: &'a [Datum],
+    pub(super) params: &'a [Datum],
     pub(super) ctx: &'a StatementContext,
     runtime: &'a Runtime,
     pub(super) purpose: Purpose,
@@ -264,7 +263,7 @@ impl RowPlans {
     pub(crate) fn kept_plan(&self) -> Option<crate::explain::PlanNode> {
         let (kept, catalogs) = (self.kept.read().clone()?, &self.tables().catalogs);
         Some(super::with_stack(|| {
-            super::explain::tree(&kept.plan, catalogs, None)
+            super::explain::tree(&kept.plan, catalogs, &[], None)
         }))
     }
 

@@ -10,7 +10,7 @@ use crate::explain::expressions::Names;
 use crate::explain::{Estimated, PlanNode};
 use crate::pg_catalog::VirtualTable;
 use std::sync::Arc;
-use types::Result;
+use types::{Datum, Result};
 
 /// Who runs a query.
 pub enum Choice {
@@ -87,7 +87,7 @@ impl Request<'_> {
             batches: plan.batch_work,
         };
         let chosen = |plan: &Plan, answer: Option<&Answer>| Choice::Rows {
-            plan: Box::new(tree(plan, &plans.tables().catalogs, answer)),
+            plan: Box::new(tree(plan, &plans.tables().catalogs, self.params, answer)),
             costs: costs(plan),
             exchanges: answer.map_or(0, |it| it.exchanges),
         };
@@ -107,13 +107,14 @@ impl Request<'_> {
 pub(super) fn tree(
     plan: &Plan,
     catalogs: &[Arc<VirtualTable>],
+    params: &[Datum],
     answer: Option<&Answer>,
 ) -> PlanNode {
     Tree {
         catalogs,
         answer,
         shown: Vec::new(),
-        names: (1..=plan.parameters).map(|it| format!("${it}")).collect(),
+        names: Names::of_parameters(plan.parameters, params),
     }
     .node(&plan.output.node)
 }
@@ -131,7 +132,7 @@ fn name_of(scan: &Scan) -> String {
 fn with_alias(mut shown: PlanNode, scan: &Scan) -> PlanNode {
     let name = name_of(scan);
     if name != scan.path.named_table().name {
-        shown.label += &format!(" {name}");
+        shown.label.extend([" ", &name]);
     }
     shown.properties.push(("Alias", name));
     shown

@@ -142,8 +142,12 @@ impl Replacement<'_> {
         self.replaced += 1;
         let name = format!("Subplan {}", self.replaced);
         if self.request.purpose != Purpose::Run {
-            let mut plan =
-                super::explain::tree(&kept.plan, &input.tables().catalogs, answer.as_ref());
+            let mut plan = super::explain::tree(
+                &kept.plan,
+                &input.tables().catalogs,
+                self.request.params,
+                answer.as_ref(),
+            );
             plan.label = format!("{name}: {}", plan.label);
             self.plans.push(plan);
         }

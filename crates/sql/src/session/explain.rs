@@ -11,6 +11,7 @@ use crate::response::{Response, ResultColumn, RowsTag};
 use crate::rows::Choice;
 use datafusion::physical_plan::displayable;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use syntax::{ExplainFormat, ExplainOptions, Statement};
 use txn::kv::ReadScope;
 use types::{Datum, Error, Result, SqlType};
@@ -107,6 +108,40 @@ impl Session {
         Ok(rows(columns(options), values, RowsTag::Fixed("EXPLAIN")))
     }
 
+    /// EXPLAIN ANALYZE of the plan that a query shares with others of its shape, if the query alone would run with that.
+    /// `text` is normalised, and the query begins at `from`.
+    pub(super) fn explain_of_kept(&mut self, text: &str, from: usize) -> Option<Arc<Prepared>> {
+        let query = self.kept_plan(&text[from..])?;
+        if !query.is_small.load(Relaxed)
+            || counted_query(&query).is_none()
+            || !self.is_current(&query)
+        {
+            return None;
+        }
+        let key = format!("{text}\0");
+        if let Some(kept) = self.kept_plan(&key)
+            && kept
+                .explained
+                .as_ref()
+                .is_some_and(|it| Arc::ptr_eq(it, &query))
+        {
+            return Some(kept);
+        }
+        let statement = Statement::parse(text).ok().filter(|it| match it {
+            Statement::Explain { options, statement } => {
+                options.analyze && !options.generic && matches!(**statement, Statement::Query(_))
+            }
+            _ => false,
+        })?;
+        let mut explain = self
+            .plan(text.into(), statement, query.declared.clone())
+            .ok()?;
+        explain.explained = Some(query);
+        let explain = Arc::new(explain);
+        self.keep_plan(&key, &explain);
+        Some(explain)
+    }
+
     /// A plan that runs is kept, as it would be without EXPLAIN.
     fn plan_explained(
         &mut self,
@@ -114,6 +149,9 @@ impl Session {
         options: ExplainOptions,
         statement: &Statement,
     ) -> Result<Arc<Prepared>> {
+        if let Some(query) = &explain.explained {
+            return Ok(Arc::clone(query));
+        }
         self.refresh_settings();
         let declared = explain.declared_types();
         // In a routine a name may be a variable's. No client can send a text with a zero byte.

@@ -53,6 +53,8 @@ pub struct Prepared {
     /// Of a text whose literals were lifted out: the last statement of its shape ran without DataFusion, which plans better
     /// with the literals.
     pub(super) is_small: std::sync::atomic::AtomicBool,
+    /// Of EXPLAIN ANALYZE whose literals were lifted out: the plan that its query has by itself.
+    pub(super) explained: Option<Arc<Prepared>>,
     /// Of all plans of its text.
     pub(super) cost: Arc<admission::Cost>,
     /// From its first execution by a client on.
@@ -304,6 +306,7 @@ impl Session {
             is_by_row: false,
             unpopulated: None,
             is_small: false.into(),
+            explained: None,
             shape: Default::default(),
             memory: KeptRows::default(),
         };

@@ -222,14 +222,17 @@ impl Session {
         if normalised.literals.is_empty() {
             return Ok(None);
         }
-        let plan = match self.kept_plan(&normalised.key) {
-            Some(plan) => self.cached(&normalised.key, plan).await?,
-            None => match self.plan_normalised(&normalised)? {
-                Some(plan) => plan,
-                None => return Ok(None),
-            },
+        let plan = if let Some(from) = normalised.explained_from {
+            self.explain_of_kept(&normalised.key, from)
+        } else if let Some(plan) = self.kept_plan(&normalised.key) {
+            Some(self.cached(&normalised.key, plan).await?)
+        } else {
+            self.plan_normalised(&normalised)?
         };
-        if !plan.is_direct() {
+        let Some(plan) = plan else {
+            return Ok(None);
+        };
+        if !plan.is_direct() && plan.explained.is_none() {
             *shape = Some(Arc::clone(&plan)).filter(|it| super::run::is_planned(&it.statement));
             if !plan.is_small.load(Relaxed) {
                 return Ok(None);

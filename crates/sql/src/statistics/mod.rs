@@ -24,9 +24,11 @@ use crate::context::{ReadView, StatementContext};
 use crate::ddl::online::vectors::outgrown;
 use crate::direct::AccessPath;
 use crate::instance::Instance;
+use crate::query::join_costs::CountedRows;
 use futures::future::{Either, select};
 use parking_lot::{Mutex, RwLock};
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHasher};
+use std::hash::{Hash, Hasher};
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -34,6 +36,8 @@ use std::time::Duration;
 use txn::{Isolation, ReadScope};
 use types::{Result, SqlType};
 
+/// A plan is replaced if an estimate is off by this factor.
+pub(crate) const WRONG_BY: f64 = 100.0;
 /// Statistics are stale after so many changed rows and this share of the table, as PostgreSQL's autovacuum has it.
 const STALE_ROWS: f64 = 50.0;
 const STALE_SHARE: f64 = 0.1;
@@ -69,6 +73,7 @@ pub struct Statistics {
     version: AtomicU32,
     /// Analyses in the background run one at a time.
     turn: tokio::sync::Mutex<()>,
+    pub(crate) counted: CountedRows,
 }
 
 #[derive(Default)]
@@ -90,6 +95,19 @@ struct Entry {
 }
 
 impl TableStatistics {
+    /// Changes with an analysis that finds other numbers of rows or values.
+    pub(crate) fn fingerprint(&self) -> u64 {
+        let mut hasher = FxHasher::default();
+        self.rows.to_bits().hash(&mut hasher);
+        for column in self.columns.iter().flatten() {
+            let shares = column.common.iter().map(|it| it.1);
+            for number in shares.chain([column.null_share, column.distinct]) {
+                number.to_bits().hash(&mut hasher);
+            }
+        }
+        hasher.finish()
+    }
+
     /// Between the order of a path and that of the stored rows.
     pub fn correlation(&self, path: &AccessPath) -> f64 {
         let first = path

@@ -3,7 +3,7 @@
 //! A literal becomes a parameter only where a parameter means the same: not in ORDER BY or GROUP BY
 //! (where `1` is an ordinal), not as a type modifier (`numeric(10,2)`), not in `DATE '…'`, not after
 //! LIMIT or OFFSET. Those stay in the text and so in the cache key. Statements other than
-//! SELECT, INSERT, UPDATE, DELETE and WITH, and such with parameters of their own, are left as they are.
+//! SELECT, INSERT, UPDATE, DELETE, WITH and EXPLAIN of those, and such with parameters of their own, are left as they are.
 
 use crate::keywords::Keyword as K;
 use crate::lexer::{Symbol, Token, TokenKind, tokens};
@@ -25,6 +25,8 @@ pub struct Normalised {
     /// Cache key: white space and comments folded, numbers marked with their type.
     pub key: String,
     pub literals: Vec<Literal>,
+    /// Of EXPLAIN: where the key of its statement begins in its own.
+    pub explained_from: Option<usize>,
 }
 
 /// More literals than this are not lifted: long multi-row INSERTs are parsed as they are.
@@ -44,21 +46,25 @@ pub fn normalise(sql: &str) -> Result<Option<Normalised>> {
         tokens.pop();
     }
     let verbs = [K::Select, K::Insert, K::Update, K::Delete, K::With].map(TokenKind::Keyword);
-    let is_known = tokens
-        .first()
-        .is_some_and(|first| verbs.contains(&first.kind));
-    if !is_known || broken.is_some() {
+    let is_explain = tokens.first().map(|it| it.kind) == Some(TokenKind::Keyword(K::Explain));
+    let verb = tokens.iter().position(|it| verbs.contains(&it.kind));
+    let Some(verb) = verb.filter(|at| (*at == 0 || is_explain) && broken.is_none()) else {
         return Ok(None);
-    }
+    };
+    let mut explained_from = None;
     let mut key = String::with_capacity(sql.len() + 16);
     let mut literals = Vec::new();
     let mut ordinals_mean_columns = false;
     for (index, token) in tokens.iter().enumerate() {
         let word = token.text(sql);
         let before = index.checked_sub(1).map(|i| tokens[i]);
-        let liftable = || !ordinals_mean_columns && may_be_parameter(&tokens, index);
+        let liftable =
+            || index > verb && !ordinals_mean_columns && may_be_parameter(&tokens, index);
         if before.is_some_and(|b| b.end() != token.start()) {
             key.push(' ');
+        }
+        if is_explain && index == verb {
+            explained_from = Some(key.len());
         }
         match token.kind {
             TokenKind::Symbol(Symbol::Semicolon | Symbol::Foreign)
@@ -99,7 +105,11 @@ pub fn normalise(sql: &str) -> Result<Option<Normalised>> {
             return Ok(None);
         }
     }
-    Ok(Some(Normalised { key, literals }))
+    Ok(Some(Normalised {
+        key,
+        literals,
+        explained_from,
+    }))
 }
 
 /// Comments are white space to the parser, so the type mark may ride in one.
@@ -253,6 +263,11 @@ mod tests {
             ("SELECT $1", "-"),
             ("SELECT 1; SELECT 2", "-"),
             ("BEGIN", "-"),
+            (
+                "EXPLAIN (ANALYZE 1) SELECT 2",
+                "EXPLAIN (ANALYZE 1) SELECT $1/*i4*/",
+            ),
+            ("EXPLAIN EXECUTE p(1)", "-"),
         ];
         for (sql, expected) in cases {
             assert_eq!(key(sql), expected, "{sql}");

@@ -1,5 +1,6 @@
 //! How many rows a step of DataFusion gives. Where little is known, it errs towards more.
 
+use super::feedback::Scans;
 use super::{Plan, Term};
 use crate::arrow_bridge::array_from_datums;
 use crate::cross_shard::SpreadExec;
@@ -39,6 +40,8 @@ pub(super) struct Estimate {
     most_rows: f64,
     /// What the largest scan below it reads.
     pub table_rows: f64,
+    /// All below it.
+    pub scans: Scans,
     /// `None`: it is computed, or has no statistics.
     pub columns: Vec<Option<Origin>>,
 }
@@ -54,7 +57,7 @@ pub(super) struct Origin {
 }
 
 /// What the step reads, if it is the scan of a table.
-pub(super) fn scanned(step: &Plan) -> Option<Scanned<'_>> {
+pub(crate) fn scanned(step: &Plan) -> Option<Scanned<'_>> {
     let spread = step.downcast_ref().map(SpreadExec::scanned);
     spread.or_else(|| step.downcast_ref::<ScanExec>()?.scanned())
 }
@@ -70,7 +73,7 @@ impl Estimate {
             None => all,
         };
         Some(if let Some(scan) = scanned(step) {
-            Estimate::of_scan(&scan, statistics)
+            Estimate::of_scan(&scan, scan.mark.get()?.scan, statistics)
         } else if let Some(filter) = step.downcast_ref::<FilterExec>() {
             let all = inputs[0].clone().filtered(filter.predicate());
             projected(all, filter.projection().as_deref())
@@ -93,6 +96,7 @@ impl Estimate {
                 rows: inputs.iter().map(|it| it.rows).sum(),
                 most_rows: inputs.iter().map(|it| it.most_rows).sum(),
                 table_rows: inputs.iter().map(|it| it.table_rows).sum(),
+                scans: inputs.iter().map(|it| it.scans).reduce(Scans::and)?,
                 columns: vec![None; step.schema().fields().len()],
             }
         } else {
@@ -100,7 +104,7 @@ impl Estimate {
         })
     }
 
-    fn of_scan(scan: &Scanned<'_>, statistics: &Statistics) -> Estimate {
+    fn of_scan(scan: &Scanned<'_>, scans: Scans, statistics: &Statistics) -> Estimate {
         let known = statistics.at_hand(scan.table);
         let origin = |position: &Option<usize>| {
             let (table, position) = known.clone().zip(*position)?;
@@ -120,7 +124,16 @@ impl Estimate {
             rows: all_rows.max(scan.rows as f64),
             most_rows: scan.rows as f64,
             table_rows: scan.rows as f64,
+            scans,
             columns: scan.positions.iter().map(origin).collect(),
+        }
+    }
+
+    pub fn with_rows(self, rows: f64) -> Estimate {
+        Estimate {
+            rows,
+            most_rows: self.most_rows.max(rows),
+            ..self
         }
     }
 
@@ -244,6 +257,7 @@ impl Estimate {
             rows: rows.max(1.0),
             most_rows: most_rows.max(rows),
             table_rows: self.table_rows.max(right.table_rows),
+            scans: self.scans.and(right.scans),
             columns: columns.concat(),
         })
     }

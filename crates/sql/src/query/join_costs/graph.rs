@@ -101,12 +101,12 @@ impl Graph {
             let numbers = numbers.collect();
             parts.push(Part {
                 plan,
-                estimate,
+                estimate: chooser.side(estimate),
                 numbers,
             });
         }
         while parts.len() > 1 {
-            let Some((first, second)) = self.best_pair(&parts)? else {
+            let Some((first, second)) = self.best_pair(&parts, chooser)? else {
                 return Ok(None);
             };
             let mut sides = [parts.remove(second), parts.remove(first)];
@@ -114,7 +114,11 @@ impl Graph {
             if chooser.builds_right(sides.each_ref().map(|it| (&it.plan, &it.estimate)), &on) {
                 sides.reverse();
             }
-            parts.push(self.join(sides, chooser)?);
+            let mut joined = self.join(sides, chooser)?;
+            if !parts.is_empty() {
+                joined.estimate = chooser.side(joined.estimate);
+            }
+            parts.push(joined);
         }
         assert!(
             self.equalities.is_empty() && self.filters.is_empty(),
@@ -126,7 +130,7 @@ impl Graph {
     /// Their places, ascending. `None`: a pair has no estimate, and might be the best.
     ///
     /// A part that has grown takes the others one by one. Of two such parts one would be built whole, also under a LIMIT.
-    fn best_pair(&self, parts: &[Part]) -> Result<Option<(usize, usize)>> {
+    fn best_pair(&self, parts: &[Part], chooser: &Chooser) -> Result<Option<(usize, usize)>> {
         let largest = parts
             .iter()
             .map(|it| it.estimate.table_rows)
@@ -147,10 +151,11 @@ impl Graph {
             let Some(joined) = joined else {
                 return Ok(None);
             };
+            let rows = chooser.feedback.corrected(joined.scans, joined.rows);
             let grows_apart =
-                joined.rows > GROWN_FACTOR * largest && grown.is_some_and(|it| it != a && it != b);
-            if joined.rows < fewest && !grows_apart {
-                (best, fewest) = (Some((a.min(b), a.max(b))), joined.rows);
+                rows > GROWN_FACTOR * largest && grown.is_some_and(|it| it != a && it != b);
+            if rows < fewest && !grows_apart {
+                (best, fewest) = (Some((a.min(b), a.max(b))), rows);
             }
         }
         Ok(best)

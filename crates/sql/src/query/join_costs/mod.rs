@@ -2,12 +2,18 @@
 //!
 //! DataFusion joins tables as they are written, and takes most conditions to keep a fifth of the rows. This rule follows its choice:
 //! it estimates the rows of each step (`estimate`), puts neighbouring inner joins into a new order (`graph`), and has each join
-//! build on its smaller side.
+//! build on its smaller side. Where an estimate was far off, the next execution takes what was counted (`counting`, `feedback`).
 //!
 //! Joins of small tables stay as they are, and with them the order of their rows. So does a join with an input that has no estimate.
 
+mod counting;
 mod estimate;
+mod feedback;
 mod graph;
+
+pub(super) use counting::CountSides;
+pub(super) use estimate::scanned;
+pub(crate) use feedback::{CountedRows, Mark};
 
 use super::provider::table_of;
 use super::scan::MIN_PARTITION_ROWS;
@@ -22,6 +28,7 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::joins::{HashJoinExec, PartitionMode};
 use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
 use estimate::Estimate;
+use feedback::Feedback;
 use graph::Graph;
 use std::cell::Cell;
 use std::sync::Arc;
@@ -40,7 +47,7 @@ const SHARED_ROWS: f64 = 200_000.0;
 /// So must those of a plan together, as they are estimated.
 const SHARED_MEMORY_PART: f64 = 8.0;
 
-/// Reads the statistics that [`choose`] will want for this plan, unless the node has them.
+/// Reads the statistics that a [`Chooser`] will want for this plan, unless the node has them.
 pub(super) async fn load_statistics(plan: &LogicalPlan, options: &ConfigOptions) -> Result<()> {
     let (mut tables, mut joins) = (Vec::new(), 0);
     plan.apply_throughout(|node| {
@@ -53,29 +60,18 @@ pub(super) async fn load_statistics(plan: &LogicalPlan, options: &ConfigOptions)
     })?;
     if (1..=MAX_JOINS).contains(&joins)
         && let Ok(context) = Statement::of(options)
-        && let Some(statistics) = Chooser::new(options).map(|it| it.statistics)
+        && let Ok((instance, _)) = context.effects.session()
     {
+        let statistics = &instance.runtime.statistics;
         statistics.of_tables(&tables, context, false).await;
     }
     Ok(())
 }
 
 /// See the module.
-pub(super) fn choose(plan: Plan, options: &ConfigOptions) -> Result<Plan> {
-    let (mut joins, mut is_large) = (0, false);
-    plan.apply(|node| {
-        joins += usize::from(node.is::<HashJoinExec>());
-        is_large |= estimate::scanned(node).is_some_and(|it| it.rows as f64 >= LARGE_ROWS);
-        Ok(TreeNodeRecursion::Continue)
-    })?;
-    match Chooser::new(options).filter(|_| is_large && (1..=MAX_JOINS).contains(&joins)) {
-        Some(chooser) => Ok(chooser.visit(plan)?.0),
-        None => Ok(plan),
-    }
-}
-
-struct Chooser {
+pub(super) struct Chooser {
     statistics: Arc<Statistics>,
+    feedback: Arc<Feedback>,
     shared_bytes: f64,
     /// By the shared build sides so far.
     taken_bytes: Cell<f64>,
@@ -83,16 +79,41 @@ struct Chooser {
 }
 
 impl Chooser {
-    fn new(options: &ConfigOptions) -> Option<Chooser> {
-        let context = Statement::of(options).ok()?;
-        let (instance, _) = context.effects.session().ok()?;
+    /// For a plan whose joins are still as they were written. `None`: they are left to DataFusion.
+    pub fn new(plan: &Plan, options: &ConfigOptions) -> Result<Option<Chooser>> {
+        let (mut joins, mut is_large) = (0, false);
+        plan.apply(|node| {
+            joins += usize::from(node.is::<HashJoinExec>());
+            is_large |= scanned(node).is_some_and(|it| it.rows as f64 >= LARGE_ROWS);
+            Ok(TreeNodeRecursion::Continue)
+        })?;
+        if !is_large || !(1..=MAX_JOINS).contains(&joins) {
+            return Ok(None);
+        }
+        let context = Statement::of(options)?;
+        let Ok((instance, _)) = context.effects.session() else {
+            return Ok(None);
+        };
+        let statistics = Arc::clone(&instance.runtime.statistics);
         let memory_bytes = context.large_values.kept_rows().budget_bytes();
-        Some(Chooser {
-            statistics: Arc::clone(&instance.runtime.statistics),
+        Ok(Some(Chooser {
+            feedback: Feedback::new(plan, &context.settings.user, &statistics)?,
+            statistics,
             shared_bytes: memory_bytes as f64 / SHARED_MEMORY_PART,
             taken_bytes: Cell::new(0.0),
             partitions: options.execution.target_partitions,
-        })
+        }))
+    }
+
+    pub fn choose(self, plan: Plan) -> Result<Plan> {
+        Ok(self.visit(plan)?.0)
+    }
+
+    /// The estimate of a step as the side of a join.
+    fn side(&self, estimate: Estimate) -> Estimate {
+        let rows = self.feedback.corrected(estimate.scans, estimate.rows);
+        self.feedback.expect(estimate.scans, rows);
+        estimate.with_rows(rows)
     }
 
     /// A plan with the same columns and rows.
@@ -110,9 +131,12 @@ impl Chooser {
             .map(visit)
             .collect::<Result<_>>()?;
         let mut plan = replace_children_if_necessary(plan, inputs)?;
-        let Some(inputs) = estimates.into_iter().collect::<Option<Vec<_>>>() else {
+        let Some(mut inputs) = estimates.into_iter().collect::<Option<Vec<_>>>() else {
             return Ok((plan, None));
         };
+        if plan.is::<HashJoinExec>() {
+            inputs = inputs.into_iter().map(|it| self.side(it)).collect();
+        }
         let estimate = Estimate::of(&plan, &inputs, &self.statistics);
         if let (Some(join), [left, right]) = (plan.downcast_ref::<HashJoinExec>(), &inputs[..])
             && estimate

@@ -12,6 +12,7 @@ use futures::future::select;
 use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -36,6 +37,7 @@ pub(crate) struct JoinKeys {
     /// Set once. `None`: there will be no set.
     outcome: OnceLock<Option<KeySet>>,
     settled: Notify,
+    were_used: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -64,6 +66,15 @@ impl JoinKeys {
     /// All keys, if the build side has ended.
     pub fn set(&self) -> Option<&KeySet> {
         self.outcome.get()?.as_ref()
+    }
+
+    /// Rows with other keys are about to be left out.
+    pub fn note_use(&self) {
+        self.were_used.store(true, Relaxed);
+    }
+
+    pub fn were_used(&self) -> bool {
+        self.were_used.load(Relaxed)
     }
 
     /// Waits for the end of the build side, for a limited time from its beginning.

@@ -27,6 +27,7 @@ pub(crate) use collect::JoinKeys;
 pub(crate) use set::KeySet;
 pub(crate) use sieve::{KeyFilter, Sieve};
 
+use super::join_costs::scanned;
 use super::one_input::OneInput;
 use super::scan::{MIN_PARTITION_ROWS, ScanExec};
 use crate::cross_shard::SpreadExec;
@@ -76,6 +77,21 @@ impl PhysicalOptimizerRule for FilterByJoinKeys {
     fn schema_check(&self) -> bool {
         true
     }
+}
+
+/// The keys by which joins above a step filter the scans below it.
+pub(super) fn keys_from_above(step: &Plan) -> Result<Vec<Arc<JoinKeys>>> {
+    let (mut used, mut own) = (Vec::new(), Vec::new());
+    step.apply(|below| {
+        if let Some(scan) = scanned(below) {
+            used.extend(scan.key_filters.iter().map(|it| Arc::clone(&it.keys)));
+        } else if let Some(collect) = below.downcast_ref::<OneInput<CollectKeys>>() {
+            own.extend(collect.does.0.iter().map(|(_, keys)| Arc::as_ptr(keys)));
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    used.retain(|keys| !own.contains(&Arc::as_ptr(keys)));
+    Ok(used)
 }
 
 fn with_filters(node: Plan) -> Result<Transformed<Plan>> {

@@ -76,6 +76,7 @@ impl Sieve {
                 *rests = RESTING_BATCHES;
                 continue;
             }
+            filter.keys.note_use();
             all = Some(match all {
                 Some(all) => &all & &passed,
                 None => passed,
@@ -110,6 +111,7 @@ impl Passing for WholeGroups {
             let Some(set) = keys.set() else {
                 return Ok(batch);
             };
+            keys.note_use();
             let column = batch.column(column);
             let whole = BooleanArray::new(set.test(column), column.logical_nulls());
             Ok(filter_record_batch(&batch, &whole)?)

@@ -27,7 +27,10 @@ impl Tree<'_> {
             }
             Operator::Catalog { table, first, .. } => {
                 let table = &self.catalogs[*table];
-                self.name_columns(*first, table.name, table.columns.iter().map(|it| it.0));
+                for (slot, column) in (*first..).zip(table.columns.iter().map(|it| it.0)) {
+                    let name = [table.name, column].map(quote_ident).join(".");
+                    self.names.set(slot, name);
+                }
             }
             Operator::Union(parts, columns) => {
                 if let Some((_, first)) = parts.first() {
@@ -147,16 +150,8 @@ impl Tree<'_> {
 
     fn name_table(&mut self, scan: &Scan) {
         let name = super::name_of(scan);
-        let columns = scan.path.codec.table().columns.iter();
-        let columns = columns.map(|it| it.name.as_str()).chain(["ctid"]);
-        self.name_columns(scan.first, &name, columns);
-    }
-
-    fn name_columns<'c>(&mut self, first: Slot, table: &str, all: impl Iterator<Item = &'c str>) {
-        let table = quote_ident(table);
-        for (slot, column) in (first..).zip(all.map(quote_ident)) {
-            self.names.set(slot, format!("{table}.{column}"));
-        }
+        self.names
+            .set_table(scan.first, &name, scan.path.codec.table());
     }
 
     fn name_alike(&mut self, slots: &[Slot], others: &[Slot]) {
