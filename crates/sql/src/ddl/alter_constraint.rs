@@ -1,11 +1,12 @@
 //! `ALTER TABLE … ALTER | RENAME | VALIDATE | DROP CONSTRAINT`.
 
-use super::constraints::{self, Pending};
+use super::constraints::{self, Added, Pending};
 use super::context::DdlContext;
 use super::drop::{drop_orphaned_foreign_keys, drop_secondary_index, drop_views_of_key};
 use super::names::ident;
 use super::{index, not_null, online, rewrite, rows, sharding, validation};
 use crate::catalog::descriptor::*;
+use crate::catalog::publications::ReplicaIdentity;
 use crate::catalog::store::NameKind;
 use sqlparser::ast;
 use std::collections::BTreeMap;
@@ -193,9 +194,8 @@ pub(super) async fn constraint_of_index(
         })?;
     let index = &table.indexes[at];
     let positions = key_of_index(index)?;
-    if constraints::deferral(using.characteristics.as_ref()).0 {
-        return Err(Error::unsupported("USING INDEX … DEFERRABLE"));
-    }
+    let columns = Vec::from_iter(positions.iter().map(|at| table.columns[*at].name.clone()));
+    let (deferrable, deferred) = constraints::deferral(using.characteristics.as_ref());
     let given = using.name.as_ref().unwrap_or(&using.index_name);
     let new = ident(given);
     if new != name {
@@ -204,14 +204,21 @@ pub(super) async fn constraint_of_index(
         ));
     }
     let mut changed = (**table).clone();
-    if !primary {
+    if !primary || deferrable {
         if new != name {
             d.rename_relation(table.schema, &name, &new, index.oid)
                 .await?;
         }
         changed.indexes[at].name = new;
         changed.indexes[at].constraint_oid = Some(d.ids.object_id().await?);
-        return d.put_table(changed).map(drop);
+        if primary {
+            constraints::primary_columns(&mut changed, &columns)?;
+            changed.indexes[at].tuning.is_primary = true;
+        }
+        return match deferrable {
+            true => Box::pin(make_deferrable(d, table, changed, at, deferred)).await,
+            false => d.put_table(changed).map(drop),
+        };
     }
     // Rows move to their new keys. The index goes in the same transaction, so no job can do that.
     d.jobs = None;
@@ -224,10 +231,6 @@ pub(super) async fn constraint_of_index(
         d.notice(format!("INCLUDE, options, comment and CLUSTER ON of index \"{name}\" are not kept for a primary key"));
     }
     d.free_name(NameKind::Relation, table.schema, &name).await?;
-    let columns: Vec<String> = positions
-        .iter()
-        .map(|at| table.columns[*at].name.clone())
-        .collect();
     let added = constraints::add_primary_key(
         d,
         &mut changed,
@@ -237,6 +240,43 @@ pub(super) async fn constraint_of_index(
     )
     .await?;
     super::alter_table::settle(d, table, changed, vec![added]).await
+}
+
+/// Writes a unique index anew, with entries that leave room for equal keys. No job does it: duplicates could come in meanwhile.
+async fn make_deferrable(
+    d: &mut DdlContext<'_>,
+    table: &Arc<Table>,
+    mut changed: Table,
+    at: usize,
+    deferred: bool,
+) -> Result<()> {
+    let id = constraints::take_index_id(&mut changed)?;
+    let (old, new) = (&table.indexes[at], &mut changed.indexes[at]);
+    (new.id, new.unique, new.deferred_unique) = (id, false, Some(deferred));
+    // Their writers may look into its old entries.
+    d.lock_referencing(table).await?;
+    let is_orphan = |key: &ForeignKey| {
+        key.referenced_table == table.oid
+            && !constraints::is_unique(&changed, &key.referenced_columns, key.has_period)
+    };
+    let has_orphans =
+        (d.catalog.referencing_tables(table.oid)).any(|it| it.foreign_keys.iter().any(is_orphan));
+    let is_identity = table.streamed.identity == ReplicaIdentity::Index(old.oid);
+    let is_shared = table.partitioning.is_some() || table.original_of(old.oid).is_some();
+    for (needs_it, what) in [
+        (has_orphans, "a foreign key"),
+        (is_identity, "a replica identity"),
+        (is_shared, "a partitioned table"),
+    ] {
+        if needs_it {
+            return Err(Error::unsupported(format!(
+                "making the index of {what} DEFERRABLE"
+            )));
+        }
+    }
+    d.jobs = None;
+    rows::delete_index_entries(d, table, old).await?;
+    super::alter_table::settle(d, table, changed, vec![Added::Index(at)]).await
 }
 
 /// The columns of an index that can serve a constraint.

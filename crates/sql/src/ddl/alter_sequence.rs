@@ -10,6 +10,7 @@ use crate::catalog::descriptor::*;
 use crate::catalog::store::{sequence_key, sequence_rows};
 use crate::context::ReadView;
 use crate::pg_catalog::relations::schema_name;
+use crate::query::type_names;
 use futures::TryStreamExt;
 use syntax::AlterSequence;
 use types::{Result, SqlType};
@@ -35,7 +36,7 @@ pub(super) async fn alter_sequence(
     let sequence = d.lock_sequence(sequence.oid).await?;
     let mut changed = (*sequence).clone();
     if let Some(data_type) = &alter.data_type {
-        change_type(&mut changed, SqlType::parse(&data_type.to_string())?)?;
+        change_type(&mut changed, type_names::sql_type(data_type)?)?;
     }
     apply(&mut changed, &alter.options, false)?;
     if let Some(column) = &alter.owned_by {

@@ -237,6 +237,7 @@ pub(super) fn table_options(options: &CreateTableOptions) -> Result<Vec<(String,
                         Some(text) => text,
                         None => value.to_string(),
                     },
+                    Expr::Identifier(word) => ident(word),
                     other => other.to_string(),
                 };
                 out.push((ident(key), text));

@@ -11,7 +11,7 @@ use crate::catalog::extensions::Extension;
 use crate::catalog::row_types::relation_of_rows;
 use crate::catalog::store::NameKind;
 use crate::functions::extensions::Available;
-use crate::query::type_names::mentions;
+use crate::query::type_names::{self, mentions};
 use sqlparser::ast::ObjectName;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -47,7 +47,7 @@ pub(super) async fn drop_types(
         let named = match require(d, name) {
             Ok(named) => named,
             Err(missing) => {
-                if let Ok(built_in) = SqlType::parse(&name.to_string()) {
+                if let Ok(built_in) = type_names::built_in(&name.to_string()) {
                     return Err(Error::new(
                         SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
                         format!(

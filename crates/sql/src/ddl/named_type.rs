@@ -15,6 +15,7 @@ use crate::catalog::store::{self, NameKind};
 use crate::catalog::{Catalog, Relation};
 use crate::dml::triggers::PreparedTrigger;
 use crate::query::select::parse_query;
+use crate::query::type_names;
 use sqlparser::ast::{ObjectName, Owner, UserDefinedTypeRepresentation};
 use std::sync::Arc;
 use syntax::TypeChange;
@@ -122,16 +123,19 @@ pub(super) async fn alter_type(
         change,
         TypeChange::AddLabel { .. } | TypeChange::RenameLabel { .. }
     );
-    let named = require(d, name).map_err(|missing| match SqlType::parse(&name.to_string()) {
-        Ok(built_in) if is_of_enum => Error::new(
-            SqlState::WRONG_OBJECT_TYPE,
-            format!("{} is not an enum", built_in.bare_name()),
-        ),
-        _ if missing.state == SqlState::UNDEFINED_OBJECT && super::built_in::is_type(d, name) => {
-            super::built_in::refused(format!("type {name}"))
-        }
-        _ => missing,
-    })?;
+    let named =
+        require(d, name).map_err(|missing| match type_names::built_in(&name.to_string()) {
+            Ok(built_in) if is_of_enum => Error::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("{} is not an enum", built_in.bare_name()),
+            ),
+            _ if missing.state == SqlState::UNDEFINED_OBJECT
+                && super::built_in::is_type(d, name) =>
+            {
+                super::built_in::refused(format!("type {name}"))
+            }
+            _ => missing,
+        })?;
     d.must_own(named.owner, "type", &named.name)?;
     let mut named = (*d.lock_type(named.oid).await?).clone();
     let as_enum = match (&named.sql_type, &named.domain) {

@@ -3,10 +3,11 @@
 use super::DdlContext;
 use super::analysis::RowExpression;
 use super::new_rows::NewRows;
-use super::rows::{Rows, build_index, key_text};
+use super::rows::{Rows, build_index};
 use crate::catalog::descriptor::*;
 use crate::catalog::publications::{Rewritten, RowsDigest};
 use crate::context::StatementContext;
+use crate::dml::violations::duplicate;
 use crate::functions::session::next_value;
 use crate::table_codec::{Access, TableCodec};
 use crate::waiting::settled;
@@ -73,7 +74,11 @@ pub(super) async fn rewrite(
         if let Some(number) = moved.put(d.txn, &codec, Access::Primary)?
             && let Some(primary) = &new.primary_key
         {
-            return Err(duplicate_primary(new, primary, &new_rows[number]));
+            let key = primary
+                .columns
+                .iter()
+                .map(|at| new_rows[number][*at].clone());
+            return Err(duplicate(new, None, &Vec::from_iter(key), d.statement));
         }
         if let Some(error) = failed {
             return Err(error);
@@ -158,27 +163,4 @@ fn integer_datum(value: i64, sql_type: &SqlType) -> Datum {
         SqlType::Int4 => Datum::Int4(value as i32),
         _ => Datum::Int8(value),
     }
-}
-
-fn duplicate_primary(table: &Table, primary: &PrimaryKey, row: &[Datum]) -> Error {
-    let columns: Vec<IndexColumn> = primary
-        .columns
-        .iter()
-        .map(|position| IndexColumn {
-            key: IndexKey::Column(*position),
-            descending: false,
-            nulls_first: false,
-        })
-        .collect();
-    let values: Vec<Datum> = primary.columns.iter().map(|at| row[*at].clone()).collect();
-    Error::new(
-        SqlState::UNIQUE_VIOLATION,
-        format!("could not create unique index \"{}\"", primary.name),
-    )
-    .detail(format!(
-        "Key {} is duplicated.",
-        key_text(table, &columns, &values)
-    ))
-    .table(&table.name)
-    .constraint(&primary.name)
 }

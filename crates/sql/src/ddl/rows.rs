@@ -10,6 +10,7 @@ use crate::catalog::Catalog;
 use crate::catalog::descriptor::*;
 use crate::catalog::store::span_of;
 use crate::context::{ReadView, StatementContext};
+use crate::dml::violations::duplicate;
 use crate::jobs::work::TableRead;
 use crate::table_codec::{Access, TableCodec};
 use crate::waiting::settled;
@@ -260,7 +261,7 @@ pub(super) async fn build_index(
             indexed.push(values);
         }
         if let Some(number) = entries.put(d.txn, &codec, Access::Secondary(at))? {
-            return Err(duplicate(table, index, &indexed[number])?);
+            return Err(duplicate(table, Some(index), &indexed[number], d.statement));
         }
         page = rows.next(d.statement).await?;
     }
@@ -303,7 +304,7 @@ pub(super) async fn refuse_same_keys(
                 let values = expressions.settled_values(index, &row, d.statement).await?;
                 let values = values.unwrap_or_default();
                 if index.nulls_not_distinct || !values.iter().any(Datum::is_null) {
-                    return Err(duplicate(table, index, &values)?);
+                    return Err(duplicate(table, Some(index), &values, d.statement));
                 }
             }
             match page.resume {
@@ -359,46 +360,6 @@ async fn delete_spans(d: &mut DdlContext<'_>, spans: impl IntoIterator<Item = Sp
         }
     }
     Ok(())
-}
-
-pub(super) fn duplicate(table: &Table, index: &Index, values: &[Datum]) -> Result<Error> {
-    Ok(Error::new(
-        SqlState::UNIQUE_VIOLATION,
-        format!("could not create unique index \"{}\"", index.name),
-    )
-    .detail(format!(
-        "Key {} is duplicated.",
-        key_text(table, &index.columns, values)
-    ))
-    .table(&table.name)
-    .constraint(&index.name))
-}
-
-/// `(a, b)=(1, x)`.
-pub(super) fn key_text(table: &Table, columns: &[IndexColumn], values: &[Datum]) -> String {
-    let mut names = Vec::new();
-    let mut shown = Vec::new();
-    for (column, value) in columns.iter().zip(values) {
-        match &column.key {
-            IndexKey::Column(position) => {
-                let column = &table.columns[*position];
-                names.push(column.name.clone());
-                shown.push(text_of(value, &column.sql_type));
-            }
-            IndexKey::Expression(text, sql_type) => {
-                names.push(text.clone());
-                shown.push(text_of(value, sql_type));
-            }
-        }
-    }
-    format!("({})=({})", names.join(", "), shown.join(", "))
-}
-
-pub(super) fn text_of(value: &Datum, sql_type: &SqlType) -> String {
-    match value {
-        Datum::Null => "null".into(),
-        value => value.to_text(sql_type, &types::text::FormatContext::default()),
-    }
 }
 
 pub(super) fn contains_nulls(table: &Table, position: usize) -> Error {

@@ -6,6 +6,7 @@ use super::names::{choose_relation_name, object_name};
 use crate::catalog::Relation;
 use crate::catalog::descriptor::*;
 use crate::catalog::store::{self, NameKind};
+use crate::query::type_names;
 use sqlparser::ast::{
     DataType, DollarQuotedString, Expr, FunctionArg, FunctionArgExpr, FunctionArguments,
     ObjectName, SequenceOptions, UnaryOperator, Value, ValueWithSpan,
@@ -41,7 +42,7 @@ pub(super) async fn create_sequence(
         return Ok("CREATE SEQUENCE");
     }
     let sql_type = match create.data_type {
-        Some(given) => SqlType::parse(&given.to_string())?,
+        Some(given) => type_names::sql_type(given)?,
         None => SqlType::Int8,
     };
     let oid = d.sequence_id_in(schema.oid).await?;
@@ -304,13 +305,7 @@ pub(super) fn bind_sequence_names(d: &DdlContext<'_>, expr: &Expr) -> Result<Exp
 fn bind_argument(d: &DdlContext<'_>, argument: &mut Expr, text: &str) -> Result<()> {
     let (schema, name) = crate::pg_catalog::names::split_qualified(text)?;
     // Old dumps name a sequence as `text` before they make it.
-    let is_text = matches!(
-        argument,
-        Expr::Cast {
-            data_type: DataType::Text,
-            ..
-        }
-    );
+    let is_text = is_cast_to(argument, &SqlType::Text);
     if is_text && d.resolve(schema.as_deref(), &name).is_none() {
         return Ok(());
     }
@@ -363,11 +358,16 @@ fn constant_text(argument: &mut Expr) -> Option<&mut String> {
 
 /// The name or number in `'orders'::regclass`.
 pub(crate) fn regclass_constant(expr: &mut Expr) -> Option<&mut String> {
+    is_cast_to(expr, &SqlType::Regclass)
+        .then_some(expr)
+        .and_then(constant_text)
+}
+
+fn is_cast_to(expr: &Expr, wanted: &SqlType) -> bool {
     let Expr::Cast { data_type, .. } = expr else {
-        return None;
+        return false;
     };
-    let name = data_type.to_string().to_ascii_lowercase();
-    constant_text(expr).filter(|_| matches!(name.as_str(), "regclass" | "pg_catalog.regclass"))
+    type_names::sql_type(data_type).is_ok_and(|it| it == *wanted)
 }
 
 /// For texts that keep relations by their names: if `expr` is a call that names a sequence, or a constant of `regclass`, `rename` may

@@ -3,12 +3,13 @@
 use super::DdlContext;
 use super::analysis::RowExpression;
 use super::constraints::parse_expression;
-use super::rows::{Rows, text_of};
+use super::rows::Rows;
 use crate::catalog::descriptor::{Check, ForeignKey, ObjectId, Table};
-use crate::context::ReadView;
+use crate::context::{ReadView, StatementContext};
 use crate::direct::AccessPath;
 use crate::dml::periods::Gaps;
 use crate::dml::prepared::path_to_key;
+use crate::dml::violations::shown;
 use crate::table_codec::{Access, Places, TableCodec};
 use crate::waiting::settled;
 use std::collections::BTreeSet;
@@ -203,7 +204,7 @@ impl Reference {
             orphans.retain(|_| are_covered.next() == Some(false));
         }
         match orphans.first() {
-            Some((row, _)) => Err(missing_reference(table, &self.table, key, row)),
+            Some((row, _)) => Err(missing_reference(table, &self.table, key, row, d.statement)),
             None => Ok(()),
         }
     }
@@ -308,7 +309,13 @@ pub(crate) fn as_key_type(value: &Datum, sql_type: &SqlType) -> Option<Datum> {
     }
 }
 
-fn missing_reference(table: &Table, referenced: &Table, key: &ForeignKey, row: &Row) -> Error {
+fn missing_reference(
+    table: &Table,
+    referenced: &Table,
+    key: &ForeignKey,
+    row: &Row,
+    ctx: &StatementContext,
+) -> Error {
     let names: Vec<&str> = key
         .columns
         .iter()
@@ -317,7 +324,7 @@ fn missing_reference(table: &Table, referenced: &Table, key: &ForeignKey, row: &
     let values: Vec<String> = key
         .columns
         .iter()
-        .map(|at| text_of(&row[*at], &table.columns[*at].sql_type))
+        .map(|at| shown(&row[*at], &table.columns[*at].sql_type, ctx))
         .collect();
     Error::new(
         SqlState::FOREIGN_KEY_VIOLATION,

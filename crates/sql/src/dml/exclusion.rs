@@ -10,11 +10,11 @@
 //! and it is enough that each pair of neighbours was looked at since it became one. With other operators the group is read.
 
 use super::prepared::compile_over;
+use super::violations::key_name;
 use crate::catalog::descriptor::{IndexKey, Table};
 use crate::catalog::exclusion::Exclusion;
 use crate::context::{ReadView, StatementContext};
 use crate::direct::Scalar;
-use crate::pg_catalog::deparse::index_column;
 use crate::query::casts::format_context;
 use crate::query::errors::from_datafusion;
 use crate::query::planner::Planner;
@@ -293,10 +293,9 @@ impl Excluder {
         let names: Vec<String> = index
             .columns
             .iter()
-            .map(|it| index_column(table, it, true))
+            .map(|it| key_name(table, it, ctx))
             .collect();
         let names = self.exclusion.as_written(&names).join(", ");
-        let names = crate::pg_catalog::with_types(ctx, &names);
         let format = format_context(&ctx.settings);
         let [first, second] = rows.map(|values| {
             let columns = self.codec.key_columns(Access::Secondary(self.index));

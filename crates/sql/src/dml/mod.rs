@@ -47,7 +47,7 @@ pub(crate) mod rules;
 mod successor;
 pub mod triggers;
 pub(crate) mod updatable;
-mod violations;
+pub(crate) mod violations;
 pub mod with;
 pub mod writer;
 

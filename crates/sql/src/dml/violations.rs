@@ -2,9 +2,12 @@
 
 use super::prepared::Prepared;
 use crate::access::Privileges;
-use crate::catalog::descriptor::ForeignKey;
+use crate::catalog::descriptor::{ForeignKey, Index, IndexColumn, IndexKey, Table};
 use crate::context::StatementContext;
+use crate::ddl::quote_ident;
+use crate::pg_catalog::{deparse, with_types};
 use crate::query::casts::format_context;
+use sqlparser::ast::Expr;
 use types::{Datum, Error, SqlState, SqlType};
 
 /// How much of a value a message shows, in bytes.
@@ -34,7 +37,8 @@ fn discreet(
     error
 }
 
-fn shown(value: &Datum, sql_type: &SqlType, ctx: &StatementContext) -> String {
+/// A value as a message has it.
+pub fn shown(value: &Datum, sql_type: &SqlType, ctx: &StatementContext) -> String {
     if value.is_null() {
         return "null".into();
     }
@@ -84,12 +88,12 @@ pub fn wrong_partition(prepared: &Prepared, row: &[Datum], ctx: &StatementContex
 /// A row of `prepared` with these keys, for which `level` has no partition.
 pub fn no_partition(
     prepared: &Prepared,
-    level: &crate::catalog::descriptor::Table,
+    level: &Table,
     keys: &[Datum],
     ctx: &StatementContext,
 ) -> Error {
     let names = crate::pg_catalog::partitions::key_texts(level).join(", ");
-    let names = crate::pg_catalog::with_types(ctx, &names);
+    let names = with_types(ctx, &names);
     let values: Vec<String> = keys
         .iter()
         .zip(level.partition_key_types())
@@ -149,6 +153,56 @@ fn key_text(names: &[String], values: &[(Datum, SqlType)], ctx: &StatementContex
     format!("({})=({})", names.join(", "), values.join(", "))
 }
 
+/// `("userId", lower(mail))=(1, x)` for an index; `None` is the primary key.
+fn index_key_text(
+    table: &Table,
+    index: Option<&Index>,
+    values: &[Datum],
+    ctx: &StatementContext,
+) -> String {
+    let named = |position: &usize| {
+        let column = &table.columns[*position];
+        (quote_ident(&column.name), column.sql_type.clone())
+    };
+    let (names, types): (Vec<String>, Vec<SqlType>) = match index {
+        Some(index) => {
+            let columns = index.columns.iter().map(|column| match &column.key {
+                IndexKey::Column(position) => named(position),
+                IndexKey::Expression(_, sql_type) => {
+                    (key_name(table, column, ctx), sql_type.clone())
+                }
+            });
+            columns.unzip()
+        }
+        None => table
+            .primary_key
+            .iter()
+            .flat_map(|key| &key.columns)
+            .map(named)
+            .unzip(),
+    };
+    key_text(
+        &names,
+        &Vec::from_iter(values.iter().cloned().zip(types)),
+        ctx,
+    )
+}
+
+/// A column of an index as a message has it: without its collation.
+pub fn key_name(table: &Table, column: &IndexColumn, ctx: &StatementContext) -> String {
+    let mut column = column.clone();
+    if let IndexKey::Expression(text, _) = &mut column.key
+        && let Ok(Expr::Collate { expr, .. }) = syntax::expression(text)
+    {
+        match *expr {
+            Expr::Identifier(name) => return quote_ident(&syntax::folded(&name)),
+            Expr::Nested(inner) => *text = inner.to_string(),
+            other => *text = other.to_string(),
+        }
+    }
+    with_types(ctx, &deparse::index_key(table, &column, true))
+}
+
 /// 23505 for an index; `None` is the primary key.
 pub fn unique(
     prepared: &Prepared,
@@ -156,41 +210,50 @@ pub fn unique(
     values: &[Datum],
     ctx: &StatementContext,
 ) -> Error {
-    use crate::catalog::descriptor::IndexKey;
     let table = &prepared.table;
-    let named = |position: &usize| {
-        let column = &table.columns[*position];
-        (column.name.clone(), column.sql_type.clone())
-    };
-    let (name, columns): (&str, Vec<(String, SqlType)>) = match index {
-        Some(index) => {
-            let index = &table.indexes[index];
-            let columns = index.columns.iter().map(|column| match &column.key {
-                IndexKey::Column(position) => named(position),
-                IndexKey::Expression(text, sql_type) => (text.clone(), sql_type.clone()),
-            });
-            (&index.name, columns.collect())
-        }
-        None => match &table.primary_key {
-            Some(key) => (&key.name, key.columns.iter().map(named).collect()),
-            None => ("", Vec::new()),
-        },
-    };
-    let (names, types): (Vec<String>, Vec<SqlType>) = columns.into_iter().unzip();
-    let values: Vec<(Datum, SqlType)> = values.iter().cloned().zip(types).collect();
+    let index = index.map(|at| &table.indexes[at]);
+    let name = index_name(table, index);
     let error = Error::new(
         SqlState::UNIQUE_VIOLATION,
         format!("duplicate key value violates unique constraint \"{name}\""),
     );
     let error = at(error, prepared).detail(format!(
         "Key {} already exists.",
-        key_text(&names, &values, ctx)
+        index_key_text(table, index, values, ctx)
     ));
     discreet(error, prepared, &prepared.live, ctx).constraint(name)
 }
 
+/// The same for rows that are there when the key is made.
+pub fn duplicate(
+    table: &Table,
+    index: Option<&Index>,
+    values: &[Datum],
+    ctx: &StatementContext,
+) -> Error {
+    let (name, key) = (
+        index_name(table, index),
+        index_key_text(table, index, values, ctx),
+    );
+    Error::new(
+        SqlState::UNIQUE_VIOLATION,
+        format!("could not create unique index \"{name}\""),
+    )
+    .detail(format!("Key {key} is duplicated."))
+    .table(&table.name)
+    .constraint(name)
+}
+
+fn index_name<'t>(table: &'t Table, index: Option<&'t Index>) -> &'t str {
+    match (index, &table.primary_key) {
+        (Some(index), _) => &index.name,
+        (None, Some(key)) => &key.name,
+        (None, None) => "",
+    }
+}
+
 fn columns_of(
-    table: &crate::catalog::descriptor::Table,
+    table: &Table,
     positions: &[usize],
     values: &[Datum],
 ) -> (Vec<String>, Vec<(Datum, SqlType)>) {
@@ -248,7 +311,7 @@ pub fn partly_null(child: &Prepared, key: &ForeignKey) -> Error {
 pub fn still_referenced(
     parent: &Prepared,
     key: &ForeignKey,
-    child: &crate::catalog::descriptor::Table,
+    child: &Table,
     values: &[Datum],
     ctx: &StatementContext,
 ) -> Error {

@@ -48,9 +48,11 @@ const PSEUDO: &[(u32, &str)] = &[
 
 fn type_oid(name: &str) -> Option<u32> {
     let pseudo = PSEUDO.iter().find(|(_, known)| *known == name);
-    pseudo
-        .map(|(oid, _)| *oid)
-        .or_else(|| SqlType::parse(name).ok().map(|known| known.oid()))
+    pseudo.map(|(oid, _)| *oid).or_else(|| {
+        crate::query::type_names::built_in(name)
+            .ok()
+            .map(|known| known.oid())
+    })
 }
 
 fn type_name(oid: u32) -> String {

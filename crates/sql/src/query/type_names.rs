@@ -25,6 +25,16 @@ pub fn sql_type(data_type: &ast::DataType) -> Result<SqlType> {
     sql_type_with(data_type, &|_, _| None)
 }
 
+/// The same for a name in a string, with or without quotes.
+pub fn built_in(text: &str) -> Result<SqlType> {
+    SqlType::parse(text).or_else(|missing| {
+        let quoted = text
+            .contains('"')
+            .then(|| sql_type(&syntax::data_type(text)?));
+        quoted.and_then(Result::ok).ok_or(missing)
+    })
+}
+
 /// The SQL type that a statement names; 42704 if there is none.
 pub fn in_catalog(
     data_type: &ast::DataType,
@@ -217,7 +227,7 @@ fn standard_domain(schema: &str, name: &str) -> Option<SqlType> {
 
 /// The type of the values of the type of this name, as it is written in a string.
 pub fn from_text(text: &str, catalog: &Catalog, settings: &ExprSettings) -> Result<SqlType> {
-    SqlType::parse(text).or_else(|missing| {
+    built_in(text).or_else(|missing| {
         catalog
             .sql_type(oid_from_text(text, catalog, settings)?, -1)
             .ok_or(missing)
@@ -226,7 +236,7 @@ pub fn from_text(text: &str, catalog: &Catalog, settings: &ExprSettings) -> Resu
 
 /// The object id of the type of this name as it is written in a string: `mood`, `public."Mood"[]`, `int`.
 pub fn oid_from_text(text: &str, catalog: &Catalog, settings: &ExprSettings) -> Result<u32> {
-    let missing = match SqlType::parse(text) {
+    let missing = match built_in(text) {
         Err(missing) if missing.state == SqlState::UNDEFINED_OBJECT => missing,
         known => return Ok(known?.oid()),
     };

@@ -508,7 +508,7 @@ impl Session {
                 name => {
                     let named = from_text(name, &self.catalog(), &self.expr_settings)?;
                     // As in PostgreSQL, a length or precision counts only within a domain.
-                    let is_built_in = types::SqlType::parse(name).is_ok();
+                    let is_built_in = crate::query::type_names::built_in(name).is_ok();
                     Some(if is_built_in {
                         named.without_typmod()
                     } else {

@@ -25,7 +25,7 @@ impl Parser<'_> {
             }
             if name == "oids" {
                 let value = value.map(|it| it.to_string().to_ascii_lowercase());
-                return match value.as_deref().map(|it| it.trim_matches('\'')) {
+                return match value.as_deref().map(|it| it.trim_matches(['\'', '"'])) {
                     Some("false" | "off" | "0") => Ok(None),
                     _ => Err(Error::new(
                         SqlState::FEATURE_NOT_SUPPORTED,

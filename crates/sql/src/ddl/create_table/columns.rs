@@ -40,7 +40,7 @@ fn serial_type(data_type: &DataType) -> Option<SqlType> {
     if !modifiers.is_empty() {
         return None;
     }
-    match name.to_string().to_ascii_lowercase().as_str() {
+    match crate::query::names::object_name(name).join(".").as_str() {
         "serial" | "serial4" => Some(SqlType::Int4),
         "bigserial" | "serial8" => Some(SqlType::Int8),
         "smallserial" | "serial2" => Some(SqlType::Int2),

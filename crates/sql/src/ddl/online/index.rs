@@ -3,9 +3,10 @@
 use super::super::DdlContext;
 use super::super::context::gone;
 use super::super::new_rows::NewRows;
-use super::super::rows::{self, IndexExpressions, duplicate};
+use super::super::rows::{self, IndexExpressions};
 use super::reading::{STEP_ROWS, hold, left_of, try_lock};
 use crate::catalog::descriptor::{IndexKey, IndexKind, ObjectId, Table};
+use crate::dml::violations::duplicate;
 use crate::dml::writer::found;
 use crate::jobs::work::{
     BuildPhase, Change, IndexBuild, LockedRead, OldEntries, StoredKey, TableCopy, Work,
@@ -156,7 +157,7 @@ async fn add_entries(
                 }
                 // The row was changed since it was read, or the step is done again.
                 Some(Some(row)) if row[..] == *suffix => continue,
-                Some(Some(_)) => return Err(duplicate(table, index, values)?),
+                Some(Some(_)) => return Err(duplicate(table, Some(index), values, d.statement)),
                 Some(None) => {}
             }
         }
@@ -167,7 +168,7 @@ async fn add_entries(
         indexed.push(values);
     }
     match new.put(d.txn, &codec, Access::Secondary(at))? {
-        Some(number) => Err(duplicate(table, index, indexed[number])?),
+        Some(number) => Err(duplicate(table, Some(index), indexed[number], d.statement)),
         None => Ok(false),
     }
 }
@@ -200,7 +201,12 @@ async fn claim_elsewhere<'k>(
                 locked = Some(place);
             } else if found(answer).is_some() {
                 let table = codec.table();
-                return Err(duplicate(table, &table.indexes[at], &entry.2)?);
+                return Err(duplicate(
+                    table,
+                    Some(&table.indexes[at]),
+                    &entry.2,
+                    d.statement,
+                ));
             }
         }
         match locked {

@@ -26,6 +26,7 @@ use super::{DdlContext, create_table, definition_types, index};
 use crate::catalog::descriptor::*;
 use crate::catalog::partitions::{Partitioning, Strategy};
 use crate::catalog::{Catalog, Relation};
+use crate::query::type_names;
 use sqlparser::ast;
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -217,7 +218,7 @@ fn names_what_users_made(d: &DdlContext<'_>, expr: &ast::Expr) -> bool {
                     .resolve_routines(d.database, path, schema.as_deref(), &name)
                     .is_empty()
             }),
-            ast::Expr::Cast { data_type, .. } => SqlType::parse(&data_type.to_string()).is_err(),
+            ast::Expr::Cast { data_type, .. } => type_names::sql_type(data_type).is_err(),
             _ => false,
         };
         if is_made {

@@ -1,4 +1,8 @@
-//! `fuzzystrmatch`: Levenshtein distance and Soundex.
+//! `fuzzystrmatch`: Levenshtein distance, and codes for the sound of words.
+
+mod double_metaphone;
+mod letter;
+mod metaphone;
 
 use crate::functions::define::*;
 use crate::functions::typed::typed;
@@ -28,6 +32,18 @@ pub(super) fn register(d: &mut Definitions<'_>) {
                 [insert, delete, replace]
             )?
         ),
+    );
+    d.strict(
+        "metaphone(text, int4) text",
+        typed!(|a: &str, length: i32| metaphone::code(a, length)?),
+    );
+    d.strict(
+        "dmetaphone(text) text",
+        typed!(|a: &str| double_metaphone::codes(a)?.0),
+    );
+    d.strict(
+        "dmetaphone_alt(text) text",
+        typed!(|a: &str| double_metaphone::codes(a)?.1),
     );
     d.strict("soundex(text) text", typed!(|a: &str| soundex(a)));
     d.strict(

@@ -101,7 +101,7 @@ pub const AVAILABLE: &[Available] = &[
         name: "fuzzystrmatch",
         version: "1.2",
         comment: "determine similarities and distance between strings",
-        refused: "metaphone dmetaphone dmetaphone_alt daitch_mokotoff",
+        refused: "daitch_mokotoff",
         register: fuzzy::register,
     },
     Available {

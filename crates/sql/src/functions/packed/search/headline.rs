@@ -8,15 +8,15 @@ use std::ops::Range;
 use types::Result;
 use types::packed::tsquery::TsQuery;
 
-struct Options<'a> {
+struct Options {
     min_words: usize,
     max_words: usize,
     short_word: usize,
     max_fragments: usize,
     highlight_all: bool,
-    start: &'a str,
-    stop: &'a str,
-    delimiter: &'a str,
+    start: String,
+    stop: String,
+    delimiter: String,
 }
 
 struct Word {
@@ -93,7 +93,7 @@ pub(super) fn headline(
         for word in &all[chosen.clone()] {
             let (start, stop) = word
                 .term
-                .map_or(("", ""), |_| (options.start, options.stop));
+                .map_or(("", ""), |_| (&*options.start, &*options.stop));
             for part in [
                 between(at, word.bytes.start).as_str(),
                 start,
@@ -109,11 +109,11 @@ pub(super) fn headline(
         }
         shown.push(out);
     }
-    Ok(shown.join(options.delimiter))
+    Ok(shown.join(&options.delimiter))
 }
 
 /// The first stretch with most terms of the query, filled up with what follows it, or else with what precedes it.
-fn excerpt(words: &[Word], options: &Options<'_>) -> Range<usize> {
+fn excerpt(words: &[Word], options: &Options) -> Range<usize> {
     let (mut best, mut most) = (0..0, 0);
     for start in (0..words.len()).filter(|at| words[*at].term.is_some()) {
         let mut seen = BTreeSet::new();
@@ -139,7 +139,7 @@ fn excerpt(words: &[Word], options: &Options<'_>) -> Range<usize> {
 }
 
 /// The stretches with most words of the query, each in the middle of its surroundings, in the document's order.
-fn fragments(words: &[Word], options: &Options<'_>) -> Vec<Range<usize>> {
+fn fragments(words: &[Word], options: &Options) -> Vec<Range<usize>> {
     let mut groups: Vec<(usize, Range<usize>)> = Vec::new();
     for at in (0..words.len()).filter(|at| words[*at].term.is_some()) {
         match groups.last_mut() {
@@ -175,33 +175,59 @@ fn fragments(words: &[Word], options: &Options<'_>) -> Vec<Range<usize>> {
     chosen
 }
 
-impl<'a> Options<'a> {
-    fn read(mut text: &'a str) -> Result<Options<'a>> {
+fn separates(c: char) -> bool {
+    c == ',' || c.is_ascii_whitespace()
+}
+
+/// Takes a name or a value off a list of options. Within quotes a doubled quote is one, and within single ones a doubled backslash too.
+fn take_item(rest: &mut &str, ends: fn(char) -> bool) -> Option<String> {
+    let text = rest.trim_ascii_start();
+    let mut chars = text[usize::from(text.starts_with("E'"))..].chars();
+    let first = chars.next()?;
+    if !matches!(first, '"' | '\'') {
+        *rest = chars.as_str().trim_start_matches(|c: char| !ends(c));
+        return Some(text[..text.len() - rest.len()].to_owned());
+    }
+    let mut item = String::new();
+    loop {
+        let c = chars.next()?;
+        if (c == first || (first, c) == ('\'', '\\')) && chars.as_str().starts_with(c) {
+            chars.next();
+        } else if c == first {
+            *rest = chars.as_str();
+            return Some(item);
+        }
+        item.push(c);
+    }
+}
+
+impl Options {
+    fn read(list: &str) -> Result<Options> {
         let mut options = Options {
             min_words: 15,
             max_words: 35,
             short_word: 3,
             max_fragments: 0,
             highlight_all: false,
-            start: "<b>",
-            stop: "</b>",
-            delimiter: " ... ",
+            start: "<b>".into(),
+            stop: "</b>".into(),
+            delimiter: " ... ".into(),
         };
-        loop {
-            text = text.trim_start_matches([',', ' ']);
-            if text.is_empty() {
-                break;
-            }
-            let malformed =
-                || types::Error::syntax(format!("invalid parameter list format: \"{text}\""));
-            let (name, rest) = text.split_once('=').ok_or_else(malformed)?;
-            let rest = rest.trim_start();
-            let (value, rest) = match rest.chars().next() {
-                Some(quote @ ('"' | '\'')) => rest[1..].split_once(quote).ok_or_else(malformed)?,
-                _ => rest.split_once([',', ' ']).unwrap_or((rest, "")),
-            };
-            options.set(name.trim(), value)?;
-            text = rest;
+        let malformed =
+            || types::Error::syntax(format!("invalid parameter list format: \"{list}\""));
+        let mut rest = list.trim_start_matches(separates);
+        while !rest.is_empty() {
+            let name = take_item(&mut rest, |c| c == '=' || c.is_ascii_whitespace())
+                .ok_or_else(malformed)?;
+            rest = rest
+                .trim_ascii_start()
+                .strip_prefix('=')
+                .ok_or_else(malformed)?;
+            options.set(
+                &name,
+                take_item(&mut rest, separates).ok_or_else(malformed)?,
+            )?;
+            rest = rest.trim_start_matches(separates);
         }
         match (options.min_words, options.max_words) {
             _ if options.highlight_all => Ok(options),
@@ -211,7 +237,7 @@ impl<'a> Options<'a> {
         }
     }
 
-    fn set(&mut self, name: &str, value: &'a str) -> Result<()> {
+    fn set(&mut self, name: &str, value: String) -> Result<()> {
         let number = || {
             value
                 .parse::<u32>()
@@ -226,7 +252,7 @@ impl<'a> Options<'a> {
             "highlightall" => {
                 self.highlight_all = ["1", "on", "true", "t", "y", "yes"]
                     .iter()
-                    .any(|it| it.eq_ignore_ascii_case(value))
+                    .any(|it| it.eq_ignore_ascii_case(&value))
             }
             "startsel" => self.start = value,
             "stopsel" => self.stop = value,
