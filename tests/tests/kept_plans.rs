@@ -134,6 +134,12 @@ async fn explain_analyze_shows_the_plan_that_other_literals_have_left() {
     let plan = keeper.ok(&explain(3)).await.concat();
     assert!(plan.contains("id = 3)"), "{plan}");
     assert_eq!(world.gateways[0].plans.made(), made);
+    // The first of its shape was planned with its literal, and stays so.
+    keeper.ok(&explain(1)).await;
+    assert!(world.gateways[0].plans.made() > made);
+    let union = format!("EXPLAIN ANALYZE VALUES (1) UNION ALL {}", query(3));
+    let plan = keeper.ok(&union).await;
+    assert!(plan[0].contains("rows=2 loops"), "{plan:?}");
     definer.ok("REVOKE SELECT ON t FROM reader").await;
     assert_eq!(keeper.fails(&explain(4)).await, "42501");
     world.end().await;

@@ -222,8 +222,15 @@ impl Session {
         if normalised.literals.is_empty() {
             return Ok(None);
         }
-        let plan = if let Some(from) = normalised.explained_from {
-            self.explain_of_kept(&normalised.key, from)
+        let plan = if let Some((in_text, in_key)) = normalised.explained_from {
+            // The query has a plan for these very literals.
+            if self
+                .kept_plan(Commented::of(&sql[in_text..]).bare)
+                .is_some()
+            {
+                return Ok(None);
+            }
+            self.explain_of_kept(&normalised.key, in_key)
         } else if let Some(plan) = self.kept_plan(&normalised.key) {
             Some(self.cached(&normalised.key, plan).await?)
         } else {

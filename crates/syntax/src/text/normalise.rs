@@ -25,8 +25,8 @@ pub struct Normalised {
     /// Cache key: white space and comments folded, numbers marked with their type.
     pub key: String,
     pub literals: Vec<Literal>,
-    /// Of EXPLAIN: where the key of its statement begins in its own.
-    pub explained_from: Option<usize>,
+    /// Of EXPLAIN: where its statement begins in the text, and in the key.
+    pub explained_from: Option<(usize, usize)>,
 }
 
 /// More literals than this are not lifted: long multi-row INSERTs are parsed as they are.
@@ -46,11 +46,10 @@ pub fn normalise(sql: &str) -> Result<Option<Normalised>> {
         tokens.pop();
     }
     let verbs = [K::Select, K::Insert, K::Update, K::Delete, K::With].map(TokenKind::Keyword);
-    let is_explain = tokens.first().map(|it| it.kind) == Some(TokenKind::Keyword(K::Explain));
-    let verb = tokens.iter().position(|it| verbs.contains(&it.kind));
-    let Some(verb) = verb.filter(|at| (*at == 0 || is_explain) && broken.is_none()) else {
+    let verb = explain_tokens(&tokens);
+    if broken.is_some() || !tokens.get(verb).is_some_and(|it| verbs.contains(&it.kind)) {
         return Ok(None);
-    };
+    }
     let mut explained_from = None;
     let mut key = String::with_capacity(sql.len() + 16);
     let mut literals = Vec::new();
@@ -63,8 +62,8 @@ pub fn normalise(sql: &str) -> Result<Option<Normalised>> {
         if before.is_some_and(|b| b.end() != token.start()) {
             key.push(' ');
         }
-        if is_explain && index == verb {
-            explained_from = Some(key.len());
+        if verb > 0 && index == verb {
+            explained_from = Some((token.start(), key.len()));
         }
         match token.kind {
             TokenKind::Symbol(Symbol::Semicolon | Symbol::Foreign)
@@ -110,6 +109,21 @@ pub fn normalise(sql: &str) -> Result<Option<Normalised>> {
         literals,
         explained_from,
     }))
+}
+
+/// How many of the first tokens are EXPLAIN and its options.
+fn explain_tokens(tokens: &[Token]) -> usize {
+    let mut kinds = tokens.iter().map(|it| it.kind).peekable();
+    if kinds.next() != Some(TokenKind::Keyword(K::Explain)) {
+        return 0;
+    }
+    if kinds.peek() == Some(&TokenKind::Symbol(Symbol::LeftParen)) {
+        return 2 + kinds
+            .take_while(|it| *it != TokenKind::Symbol(Symbol::RightParen))
+            .count();
+    }
+    let options = [K::Analyze, K::Analyse, K::Verbose].map(TokenKind::Keyword);
+    1 + kinds.take_while(|it| options.contains(it)).count()
 }
 
 /// Comments are white space to the parser, so the type mark may ride in one.
