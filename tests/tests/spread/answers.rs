@@ -15,9 +15,7 @@ async fn world() -> World {
                       FROM generate_series(1, 600) g;
         ALTER TABLE t ADD COLUMN later int DEFAULT 5;
         CREATE FUNCTION is_odd(n int) RETURNS bool LANGUAGE plpgsql IMMUTABLE AS 'BEGIN RETURN n % 2 = 1; END'";
-    world.client.ok(tables).await;
-    // Else the first query starts it in the background, and its pages and calls would count as a query's.
-    world.client.ok("ANALYZE t").await;
+    world.load(tables).await;
     world.split("t", 100).await;
     world
 }
@@ -227,7 +225,7 @@ async fn a_short_last_page_in_the_cache_does_not_make_rows_seem_wide() {
     let mut world = World::new().await;
     let table = "CREATE TABLE t (id int PRIMARY KEY, note text);
         INSERT INTO t SELECT g, 'note' FROM generate_series(0, 8192) g";
-    world.client.ok(table).await;
+    world.load(table).await;
     world.rows("off", "SELECT * FROM t").await;
     let plan = world.measured("SELECT * FROM t").await;
     assert!(

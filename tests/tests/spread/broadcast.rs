@@ -7,7 +7,7 @@ const BY_REGION: &str =
 
 /// Sales in three shards. Keys are NULL, on one side only, there twice, and equal with other bytes.
 async fn world(rows: usize) -> World {
-    let mut world = World::new().await;
+    let mut world = World::unhurried().await;
     let tables = format!(
         "CREATE COLLATION folded (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
          CREATE TABLE shops (id int, region text, code text COLLATE folded, rate numeric);
@@ -15,10 +15,9 @@ async fn world(rows: usize) -> World {
          CREATE TABLE items (id int PRIMARY KEY, kind int);
          INSERT INTO items SELECT g, g % 4 FROM generate_series(1, {rows} / 40) g;
          CREATE TABLE sales (id int PRIMARY KEY, shop int, item int, code text COLLATE folded, rate numeric, price numeric(9, 2));
-         INSERT INTO sales SELECT g, nullif(g % 10, 0), g % 31, 'c' || g % 70, g % 9 * 0.5, g * 0.25 FROM generate_series(1, {rows}) g;
-         ANALYZE"
+         INSERT INTO sales SELECT g, nullif(g % 10, 0), g % 31, 'c' || g % 70, g % 9 * 0.5, g * 0.25 FROM generate_series(1, {rows}) g"
     );
-    world.client.ok(&tables).await;
+    world.load(&tables).await;
     world.split("sales", rows / 3).await;
     world
 }

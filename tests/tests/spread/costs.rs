@@ -11,9 +11,8 @@ async fn world() -> World {
         CREATE TABLE shops (id bigint PRIMARY KEY, k int, n int);
         INSERT INTO shops SELECT g, g % 100, g % 20 FROM generate_series(1, 1000) g;
         CREATE TABLE towns (id int PRIMARY KEY, k text, n int);
-        INSERT INTO towns SELECT g, 'town ' || g, g % 20 FROM generate_series(0, 99) g;
-        ANALYZE";
-    world.client.ok(tables).await;
+        INSERT INTO towns SELECT g, 'town ' || g, g % 20 FROM generate_series(0, 99) g";
+    world.load(tables).await;
     world.split("facts", 8000).await;
     world
 }
@@ -23,6 +22,12 @@ fn largest_join(plan: &str) -> u32 {
     let joins = plan.lines().filter(|it| it.contains("HashJoinExec"));
     let rows = |line: &str| line.rsplit_once("rows=")?.1.strip_suffix(')')?.parse().ok();
     joins.filter_map(rows).max().expect("a join has run")
+}
+
+/// Of the sides of its joins.
+async fn estimates(world: &mut World, sql: &str) -> Vec<u32> {
+    let rows = |line: &str| line.split_once("estimated_rows=")?.1.parse::<u32>().ok();
+    world.measured(sql).await.lines().filter_map(rows).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -86,6 +91,9 @@ async fn a_plan_that_meets_far_more_rows_is_replaced() {
         let plan = world.measured(&sql(towns)).await;
         assert!(largest_join(&plan) < 100, "{plan}");
     }
+    // Not for other operators.
+    let other = sql(20).replace(" > ", " = ");
+    assert!(estimates(&mut world, &other).await.contains(&1));
     assert_eq!(world.rows("always", &sql(20)).await, ["99"]);
     world
         .client
@@ -103,19 +111,28 @@ async fn only_all_rows_of_a_side_lower_its_estimate() {
             "SELECT count(*) FROM facts f JOIN shops s ON s.id = f.k WHERE s.id::text || '' LIKE '{shop}'"
         )
     };
-    let estimates = |plan: String| {
-        let rows = |line: &str| line.split_once("estimated_rows=")?.1.parse::<u32>().ok();
-        Vec::from_iter(plan.lines().filter_map(rows))
-    };
     for (spread, shop) in [("off", "7"), ("always", "8")] {
         world
             .client
             .ok(&format!("SET phantom.spread = {spread}"))
             .await;
-        assert!(estimates(world.measured(&sql(shop)).await)[0] > 100);
+        assert!(estimates(&mut world, &sql(shop)).await[0] > 100);
         // The join's keys have kept nearly all facts from being counted.
-        let second = estimates(world.measured(&sql(shop)).await);
+        let second = estimates(&mut world, &sql(shop)).await;
         assert!(matches!(second[..], [1, (16_000..)]), "{second:?}");
+    }
+    // Not for a constant that begins alike.
+    let join = "SELECT count(*) FROM facts f JOIN shops s ON s.id = f.k";
+    for last in [1, 2] {
+        let sql = format!("{join} WHERE md5(s.n::text)::uuid = '{last:032}'");
+        assert!(estimates(&mut world, &sql).await[0] > 100);
+    }
+    // And only once, if the side has no rows and all in turn.
+    let sql = format!("{join} WHERE s.n < (SELECT n FROM towns WHERE id = 0)");
+    for (bound, is_low) in [(0, false), (20, true), (0, false), (20, false)] {
+        let change = format!("UPDATE towns SET n = {bound} WHERE id = 0");
+        world.client.ok(&change).await;
+        assert_eq!(estimates(&mut world, &sql).await[0] == 1, is_low);
     }
     world.end().await;
 }

@@ -8,9 +8,8 @@ async fn world() -> World {
     let tables = "CREATE TABLE facts (id int PRIMARY KEY, k int, n int);
         INSERT INTO facts SELECT g, nullif(g % 1000, 0), g FROM generate_series(1, 36000) g;
         CREATE TABLE keys (id int PRIMARY KEY, k bigint);
-        INSERT INTO keys VALUES (1, 7), (2, 7), (3, 500), (4, NULL), (5, -1), (6, 1 + (1::bigint << 32));
-        ANALYZE";
-    world.client.ok(tables).await;
+        INSERT INTO keys VALUES (1, 7), (2, 7), (3, 500), (4, NULL), (5, -1), (6, 1 + (1::bigint << 32))";
+    world.load(tables).await;
     world.split("facts", 9000).await;
     world
 }
@@ -98,9 +97,8 @@ async fn no_expression_sees_a_group_that_has_lost_rows() {
     // With the last thousand groups, the join builds on `keys`.
     let table = "CREATE TABLE skewed (id int PRIMARY KEY, k int);
         INSERT INTO skewed SELECT id, CASE WHEN id BETWEEN 2 AND 9000 OR id = 35999 THEN 7 ELSE 5 END FROM facts;
-        INSERT INTO skewed SELECT g, g FROM generate_series(40001, 41000) g;
-        ANALYZE skewed";
-    world.client.ok(table).await;
+        INSERT INTO skewed SELECT g, g FROM generate_series(40001, 41000) g";
+    world.load(table).await;
     let groups = "SELECT k, 1 / (max(id) / 35000) AS one FROM skewed GROUP BY k";
     let sql = format!("SELECT sum(one) FROM keys JOIN ({groups}) g USING (k)");
     assert_eq!(world.rows("off", &sql).await, ["2"]);

@@ -8,11 +8,13 @@ mod faults;
 mod joins;
 mod replicas;
 mod samples;
+mod slow_clock;
 mod snapshots;
 
 use crate::gateways::Client;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use slow_clock::SlowClock;
 use sql::instance::{Instance, InstanceOptions};
 use sql::peers::Peers;
 use std::sync::{Arc, Weak};
@@ -23,7 +25,7 @@ use txn::kv::{
     Changes, CommitRequest, Committed, Key, Location, LockMode, ReadScope, ScanPage, ScanRequest,
     Shards, Span, TxnId, Value, WaitPolicy,
 };
-use types::env::{BoxFuture, CallError, Transport};
+use types::env::{BoxFuture, CallError, Env, Transport};
 use types::key::{is_user_key, table_prefix};
 use types::{MaybeReady, Result, StoreId, Timestamp};
 
@@ -86,6 +88,17 @@ struct World {
 
 impl World {
     async fn new() -> World {
+        World::with_env(node::testing::real_env()).await
+    }
+
+    /// No stall of the machine makes a node cut a slice short or give its joins up.
+    async fn unhurried() -> World {
+        let mut env = node::testing::real_env();
+        env.clock = Arc::new(SlowClock(env.clock));
+        World::with_env(env).await
+    }
+
+    async fn with_env(env: Env) -> World {
         let store = node::testing::memory_store().expect("a store");
         let cluster = Arc::new(Cluster::default());
         cluster.map.lock().holders = vec![1];
@@ -95,7 +108,7 @@ impl World {
                 query_memory_bytes: MEMORY_BYTES,
                 ..InstanceOptions::default()
             };
-            let (env, limits) = (node::testing::real_env(), options.transaction_limits());
+            let (env, limits) = (env.clone(), options.transaction_limits());
             let node = Arc::new(Node {
                 number,
                 shards: store.coordinator(limits).shards().clone(),
@@ -116,6 +129,13 @@ impl World {
             nodes,
             client,
         }
+    }
+
+    /// Makes tables, and analyses them after the commit: only then are the statistics stored. Without those an analysis would begin
+    /// in the background, change plans, and have its pages and calls counted as a query's.
+    async fn load(&mut self, tables: &str) {
+        self.client.ok(tables).await;
+        self.client.ok("ANALYZE").await;
     }
 
     /// The keys of a table's rows.

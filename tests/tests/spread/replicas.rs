@@ -9,9 +9,9 @@ const SUM: &str = "SELECT sum(n) FROM t";
 async fn world(rows: usize) -> World {
     let mut world = World::new().await;
     let table = format!(
-        "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT g, 1 FROM generate_series(1, {rows}) g; ANALYZE t"
+        "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t SELECT g, 1 FROM generate_series(1, {rows}) g"
     );
-    world.client.ok(&table).await;
+    world.load(&table).await;
     world.split("t", rows / 3).await;
     world.cluster.map.lock().holders = vec![2];
     world.cluster.map.lock().scanners = vec![3, 1, 2];

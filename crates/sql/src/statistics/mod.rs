@@ -102,7 +102,8 @@ impl TableStatistics {
         for column in self.columns.iter().flatten() {
             let shares = column.common.iter().map(|it| it.1);
             for number in shares.chain([column.null_share, column.distinct]) {
-                number.to_bits().hash(&mut hasher);
+                // The last bit may differ once they have been stored as text.
+                (number as f32).to_bits().hash(&mut hasher);
             }
         }
         hasher.finish()
