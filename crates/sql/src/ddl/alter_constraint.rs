@@ -198,6 +198,7 @@ pub(super) async fn constraint_of_index(
     let (deferrable, deferred) = constraints::deferral(using.characteristics.as_ref());
     let given = using.name.as_ref().unwrap_or(&using.index_name);
     let new = ident(given);
+    constraints::refuse_duplicate(table, &new)?;
     if new != name {
         d.notice(format!(
             "ALTER TABLE / ADD CONSTRAINT USING INDEX will rename index \"{name}\" to \"{new}\""

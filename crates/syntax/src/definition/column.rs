@@ -256,6 +256,12 @@ impl Parser<'_> {
                     Some(_) => DeferrableInitial::Immediate,
                     None => return Err(self.unexpected()),
                 });
+            } else if found.deferrable == Some(false)
+                && found.initially == Some(DeferrableInitial::Deferred)
+            {
+                return Err(Error::syntax(
+                    "constraint declared INITIALLY DEFERRED must be DEFERRABLE",
+                ));
             } else {
                 let said = found.deferrable.is_some() || found.initially.is_some();
                 return Ok(said.then_some(found));

@@ -4,7 +4,7 @@ use super::amendment::Amendment;
 use crate::keywords::Keyword as K;
 use crate::lexer::Symbol;
 use crate::parser::Parser;
-use sqlparser::ast::{Expr, Ident, ObjectName};
+use sqlparser::ast::{DeferrableInitial, Expr, Ident, ObjectName};
 use types::Result;
 use types::routine::{Event, Timing};
 
@@ -191,17 +191,8 @@ impl Parser<'_> {
     }
 
     fn trigger_deferral(&mut self) -> Result<Option<bool>> {
-        let mut deferred = None;
-        loop {
-            if self.eat(K::Deferrable) {
-                deferred.get_or_insert(false);
-            } else if self.eat_all(&[K::Initially, K::Deferred]) {
-                deferred = Some(true);
-            } else if !self.eat_all(&[K::Initially, K::Immediate])
-                && !self.eat_all(&[K::Not, K::Deferrable])
-            {
-                return Ok(deferred);
-            }
-        }
+        let given = self.deferral()?.unwrap_or_default();
+        let deferred = given.initially == Some(DeferrableInitial::Deferred);
+        Ok(given.deferrable.unwrap_or(deferred).then_some(deferred))
     }
 }
