@@ -283,6 +283,9 @@ impl Binder<'_> {
                     false => crate::functions::aggregates::joined(&types, call.distinct),
                 }
             }
+            ("array_agg", [value], Form::Plain) if !order_by.is_empty() => Some(
+                crate::functions::aggregates::array_of(&value.ty, call.distinct),
+            ),
             (name, _, Form::Window(_)) => crate::functions::aggregates::over_window(name, &types),
             _ => None,
         };

@@ -468,7 +468,7 @@ impl Binder<'_> {
         let nested = column
             .ty
             .is_array()
-            .then(|| crate::functions::aggregates::nesting(&column.ty, false));
+            .then(|| crate::functions::aggregates::array_of(&column.ty, false));
         let ty = nested.as_ref().map_or_else(
             || SqlType::array_of(column.ty.clone()),
             |it| it.returns.clone(),

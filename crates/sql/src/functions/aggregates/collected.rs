@@ -3,20 +3,21 @@
 //! The state is a list for each argument and for each ORDER BY expression of the call. A merge joins
 //! lists; the order is made once, over all rows, when the result is asked for.
 
+use super::grouped::{kept_rows, listed_rows, lists, states_of_rows};
 use super::kind::{Arguments, Kind};
 use super::percentiles::Percentiles;
 use crate::arrow_bridge::{
     array_from_datums, arrow_type, datum_at, scalar_value, sql_type_of_arrow,
 };
 use crate::query::errors::external;
-use datafusion::arrow::array::{Array, ArrayRef, AsArray};
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray};
 use datafusion::arrow::compute::SortOptions;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::{DataFusionError, Result as DfResult};
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::{AggregateOrderSensitivity, format_state_name};
 use datafusion::logical_expr::{
-    Accumulator, AggregateUDF, AggregateUDFImpl, Signature, Volatility,
+    Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, Signature, Volatility,
 };
 use datafusion::scalar::ScalarValue;
 use std::cmp::Ordering;
@@ -58,6 +59,32 @@ impl Collected {
     pub fn is_distinct(udaf: &AggregateUDF) -> bool {
         let own = udaf.inner().downcast_ref::<Collected>();
         own.is_some_and(|own| own.distinct)
+    }
+
+    /// Whether [`Percentiles`] computes it.
+    fn selects(&self) -> bool {
+        matches!(
+            (self.kind, &self.arguments[..], self.distinct),
+            (Kind::Discrete | Kind::Continuous, [_, value], false)
+                if value.is_numeric() || value.is_datetime() || matches!(value, SqlType::Interval(_))
+        )
+    }
+
+    fn form(&self, args: &AccumulatorArgs) -> DfResult<Form> {
+        let mut types =
+            Vec::from_iter(self.arguments.iter().map(|it| (it.clone(), arrow_type(it))));
+        for order in args.order_bys {
+            let data_type = order.expr.data_type(args.schema)?;
+            types.push((sql_type_of_arrow(&data_type), data_type));
+        }
+        Ok(Form {
+            kind: self.kind,
+            argument_count: self.arguments.len(),
+            returns: self.returns.clone(),
+            types,
+            order: args.order_bys.iter().map(|order| order.options).collect(),
+            distinct: self.distinct,
+        })
     }
 }
 
@@ -104,67 +131,55 @@ impl AggregateUDFImpl for Collected {
     }
 
     fn accumulator(&self, args: AccumulatorArgs) -> DfResult<Box<dyn Accumulator>> {
-        let mut types = self.arguments.clone();
-        let mut arrow_types: Vec<DataType> = types.iter().map(arrow_type).collect();
-        for order in args.order_bys {
-            let data_type = order.expr.data_type(args.schema)?;
-            types.push(sql_type_of_arrow(&data_type));
-            arrow_types.push(data_type);
-        }
-        if let (Kind::Discrete | Kind::Continuous, [_, value], false) =
-            (self.kind, &self.arguments[..], self.distinct)
-            && (value.is_numeric() || value.is_datetime() || matches!(value, SqlType::Interval(_)))
-        {
+        let form = self.form(&args)?;
+        if self.selects() {
             return Ok(Box::new(Percentiles {
                 kind: self.kind,
                 returns: self.returns.clone(),
-                types: types.into_iter().zip(arrow_types).collect(),
+                types: form.types,
                 descending: args.order_bys.iter().any(|it| it.options.descending),
                 fractions: None,
                 values: Vec::new(),
                 bytes: 0,
             }));
         }
-        Ok(Box::new(Rows {
-            kind: self.kind,
-            argument_count: self.arguments.len(),
-            returns: self.returns.clone(),
-            types,
-            arrow_types,
-            order: args.order_bys.iter().map(|order| order.options).collect(),
-            distinct: self.distinct,
-            rows: Vec::new(),
-            bytes: 0,
-        }))
+        let mut only = Groups::new(form);
+        only.rows.push(Vec::new());
+        Ok(Box::new(OneGroup(only)))
+    }
+
+    fn groups_accumulator_supported(&self, _: AccumulatorArgs) -> bool {
+        !self.selects()
+    }
+
+    fn create_groups_accumulator(
+        &self,
+        args: AccumulatorArgs,
+    ) -> DfResult<Box<dyn GroupsAccumulator>> {
+        Ok(Box::new(Groups::new(self.form(&args)?)))
     }
 }
 
-#[derive(Debug)]
-struct Rows {
+/// Each has the arguments, then the values of the ORDER BY expressions.
+type Rows = Vec<Vec<Datum>>;
+
+/// What the groups of a call have in common.
+#[derive(Clone, Debug)]
+struct Form {
     kind: Kind,
     argument_count: usize,
     returns: SqlType,
-    /// Of the arguments, then of the ORDER BY expressions.
-    types: Vec<SqlType>,
-    arrow_types: Vec<DataType>,
+    /// Of the values of a row.
+    types: Vec<(SqlType, DataType)>,
     order: Vec<SortOptions>,
     distinct: bool,
-    /// Arguments, then the values of the ORDER BY expressions.
-    rows: Vec<Vec<Datum>>,
-    bytes: usize,
 }
 
-impl Rows {
-    fn push(&mut self, row: Vec<Datum>) {
-        if self.kind.passes_over(&row[..self.argument_count]) {
-            return;
-        }
-        // One value is enough for `any_value`.
-        if self.kind == Kind::Any && self.order.is_empty() && !self.rows.is_empty() {
-            return;
-        }
-        self.bytes += row.iter().map(Datum::memory_size).sum::<usize>();
-        self.rows.push(row);
+impl Form {
+    fn result(&self, rows: &Rows) -> DfResult<Datum> {
+        self.kind
+            .finish(&self.ordered(rows), &self.returns)
+            .map_err(external)
     }
 
     fn in_order(&self, a: &[Datum], b: &[Datum]) -> Ordering {
@@ -188,8 +203,8 @@ impl Rows {
     }
 
     /// The rows as the result sees them: in order, and each once under DISTINCT.
-    fn ordered(&self) -> Vec<Arguments> {
-        let mut rows: Vec<&Vec<Datum>> = self.rows.iter().collect();
+    fn ordered(&self, rows: &Rows) -> Vec<Arguments> {
+        let mut rows: Vec<&Vec<Datum>> = rows.iter().collect();
         if self.distinct {
             let key = |row: &Vec<Datum>| -> Vec<DatumKey> {
                 let values = self.kind.distinct_by(&row[..self.argument_count]);
@@ -220,14 +235,18 @@ pub(super) fn list_of<'d>(
     sql_type: &SqlType,
     data_type: &DataType,
 ) -> DfResult<ScalarValue> {
-    let mut items = array_from_datums(values, sql_type).map_err(external)?;
-    if items.data_type() != data_type {
-        items = datafusion::arrow::compute::cast(&items, data_type)?;
-    }
-    let item = Arc::new(Field::new("item", data_type.clone(), true));
-    let offsets = datafusion::arrow::buffer::OffsetBuffer::from_lengths([items.len()]);
-    let list = datafusion::arrow::array::ListArray::try_new(item, offsets, items, None)?;
-    Ok(ScalarValue::List(Arc::new(list)))
+    let items = items_of(values, sql_type, data_type)?;
+    let length = items.len();
+    Ok(ScalarValue::List(Arc::new(lists(items, [length])?)))
+}
+
+fn items_of<'d>(
+    values: impl Iterator<Item = &'d Datum>,
+    sql_type: &SqlType,
+    data_type: &DataType,
+) -> DfResult<ArrayRef> {
+    let items = array_from_datums(values, sql_type).map_err(external)?;
+    Ok(datafusion::arrow::compute::cast(&items, data_type)?)
 }
 
 /// Gives the lists of each state to the accumulator as a batch.
@@ -246,17 +265,123 @@ pub(super) fn merge_lists(into: &mut dyn Accumulator, states: &[ArrayRef]) -> Df
     Ok(())
 }
 
-impl Accumulator for Rows {
-    fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
-        let count = values.first().map_or(0, |array| array.len());
-        for row in 0..count {
-            let mut datums = Vec::with_capacity(values.len());
-            for (array, sql_type) in values.iter().zip(&self.types) {
-                datums.push(datum_at(array, row, sql_type).map_err(external)?);
+#[derive(Debug)]
+struct Groups {
+    form: Form,
+    /// Of each group.
+    rows: Vec<Rows>,
+    bytes: usize,
+}
+
+/// The result takes about as much again, and nobody asks while it is made.
+fn counted_bytes(row: &[Datum]) -> usize {
+    2 * (size_of::<Vec<Datum>>() + row.iter().map(Datum::memory_size).sum::<usize>())
+}
+
+impl Groups {
+    fn new(form: Form) -> Self {
+        Groups {
+            form,
+            rows: Vec::new(),
+            bytes: 0,
+        }
+    }
+
+    fn add(
+        &mut self,
+        columns: &[ArrayRef],
+        rows: impl Iterator<Item = (usize, usize)>,
+        group_count: usize,
+    ) -> DfResult<()> {
+        self.rows.resize_with(group_count, Vec::new);
+        let form = &self.form;
+        let needs_one = form.kind == Kind::Any && form.order.is_empty();
+        for (at, group) in rows {
+            let group = &mut self.rows[group];
+            if needs_one && !group.is_empty() {
+                continue;
             }
-            self.push(datums);
+            let mut row = Vec::with_capacity(columns.len());
+            for (column, (sql_type, _)) in columns.iter().zip(&form.types) {
+                row.push(datum_at(column, at, sql_type).map_err(external)?);
+            }
+            if !form.kind.passes_over(&row[..form.argument_count]) {
+                self.bytes += counted_bytes(&row);
+                group.push(row);
+            }
         }
         Ok(())
+    }
+
+    fn take(&mut self, emit: EmitTo) -> Vec<Rows> {
+        let groups = emit.take_needed(&mut self.rows);
+        let rows = groups.iter().flatten();
+        self.bytes = self
+            .bytes
+            .saturating_sub(rows.map(|row| counted_bytes(row)).sum());
+        groups
+    }
+}
+
+impl GroupsAccumulator for Groups {
+    fn update_batch(
+        &mut self,
+        values: &[ArrayRef],
+        groups: &[usize],
+        filter: Option<&BooleanArray>,
+        group_count: usize,
+    ) -> DfResult<()> {
+        self.add(values, kept_rows(groups, filter), group_count)
+    }
+
+    fn merge_batch(
+        &mut self,
+        states: &[ArrayRef],
+        groups: &[usize],
+        group_count: usize,
+    ) -> DfResult<()> {
+        let (columns, rows) = listed_rows(states, groups);
+        self.add(&columns, rows, group_count)
+    }
+
+    fn state(&mut self, emit: EmitTo) -> DfResult<Vec<ArrayRef>> {
+        let groups = self.take(emit);
+        let mut state: Vec<ArrayRef> = Vec::new();
+        for (at, (own, arrow)) in self.form.types.iter().enumerate() {
+            let items = items_of(groups.iter().flatten().map(|row| &row[at]), own, arrow)?;
+            state.push(Arc::new(lists(items, groups.iter().map(Vec::len))?));
+        }
+        Ok(state)
+    }
+
+    fn evaluate(&mut self, emit: EmitTo) -> DfResult<ArrayRef> {
+        let groups = self.take(emit).into_iter();
+        let results = groups.map(|rows| self.form.result(&rows));
+        let results = results.collect::<DfResult<Vec<_>>>()?;
+        array_from_datums(results.iter(), &self.form.returns).map_err(external)
+    }
+
+    fn convert_to_state(
+        &self,
+        values: &[ArrayRef],
+        filter: Option<&BooleanArray>,
+    ) -> DfResult<Vec<ArrayRef>> {
+        states_of_rows(Groups::new(self.form.clone()), values, filter)
+    }
+
+    fn size(&self) -> usize {
+        self.rows.capacity() * size_of::<Rows>() + self.bytes
+    }
+}
+
+/// Without GROUP BY, or over a window, which asks for the result again and again.
+#[derive(Debug)]
+struct OneGroup(Groups);
+
+impl Accumulator for OneGroup {
+    fn update_batch(&mut self, values: &[ArrayRef]) -> DfResult<()> {
+        let count = values.first().map_or(0, |array| array.len());
+        self.0.add(values, (0..count).map(|row| (row, 0)), 1)
     }
 
     fn merge_batch(&mut self, states: &[ArrayRef]) -> DfResult<()> {
@@ -264,25 +389,18 @@ impl Accumulator for Rows {
     }
 
     fn state(&mut self) -> DfResult<Vec<ScalarValue>> {
-        let types = self.types.iter().zip(&self.arrow_types).enumerate();
+        let (rows, types) = (&self.0.rows[0], self.0.form.types.iter().enumerate());
         types
-            .map(|(at, (own, arrow))| list_of(self.rows.iter().map(|row| &row[at]), own, arrow))
+            .map(|(at, (own, arrow))| list_of(rows.iter().map(|row| &row[at]), own, arrow))
             .collect()
     }
 
     fn evaluate(&mut self) -> DfResult<ScalarValue> {
-        let result = self
-            .kind
-            .finish(&self.ordered(), &self.returns)
-            .map_err(external)?;
-        scalar_value(&result, &self.returns).map_err(external)
+        let Groups { form, rows, .. } = &self.0;
+        scalar_value(&form.result(&rows[0])?, &form.returns).map_err(external)
     }
 
     fn size(&self) -> usize {
-        let form = self.types.capacity() * size_of::<SqlType>()
-            + self.arrow_types.capacity() * size_of::<DataType>()
-            + self.order.capacity() * size_of::<SortOptions>();
-        // The result takes about as much again, and nobody asks while it is made.
-        size_of::<Rows>() + form + self.rows.capacity() * size_of::<Vec<Datum>>() + 2 * self.bytes
+        size_of::<Self>() + self.0.size()
     }
 }

@@ -10,6 +10,7 @@ mod collected;
 mod floats;
 mod fold;
 mod folded;
+pub(crate) mod grouped;
 mod kind;
 mod percentiles;
 mod vectors;
@@ -156,9 +157,8 @@ pub fn resolve(name: &str, arguments: &[SqlType], distinct: bool) -> Result<Opti
             T::Interval(None),
         ),
         ("percentile_cont", [_, _]) => (Kind::Continuous, vec![T::Float8; 2], T::Float8),
-        ("array_agg", [ty]) if ty.is_array() => return Ok(Some(nesting(ty, distinct))),
-        ("array_agg", [ty]) if distinct => {
-            (Kind::Array, vec![plain(ty)], T::Array(Box::new(plain(ty))))
+        ("array_agg", [ty]) if distinct || ty.is_array() => {
+            return Ok(Some(array_of(ty, distinct)));
         }
         (
             "sum" | "avg" | "stddev" | "stddev_samp" | "stddev_pop" | "variance" | "var_samp"
@@ -186,21 +186,28 @@ pub fn resolve(name: &str, arguments: &[SqlType], distinct: bool) -> Result<Opti
     }))
 }
 
-/// `array_agg` of arrays, which gives one of a dimension more.
-pub fn nesting(array: &SqlType, distinct: bool) -> OwnAggregate {
-    let returns = array
-        .element_type()
-        .map_or_else(|| array.clone(), SqlType::array_of);
-    let arguments = vec![array.clone()];
-    let nested = Collected::new(
+/// `array_agg` with an order, with DISTINCT, or of arrays, where it gives one of a dimension more.
+pub fn array_of(value: &SqlType, distinct: bool) -> OwnAggregate {
+    let value = element_type(value);
+    let (kind, returns) = match value.is_array() {
+        true => (
+            Kind::Nested,
+            value
+                .element_type()
+                .map_or_else(|| value.clone(), SqlType::array_of),
+        ),
+        false => (Kind::Array, SqlType::Array(Box::new(value.clone()))),
+    };
+    let arguments = vec![value];
+    let collected = Collected::new(
         "array_agg",
-        Kind::Nested,
+        kind,
         arguments.clone(),
         returns.clone(),
         distinct,
     );
     OwnAggregate {
-        udaf: Arc::new(AggregateUDF::new_from_impl(nested)),
+        udaf: Arc::new(AggregateUDF::new_from_impl(collected)),
         arguments,
         returns,
         distinct: true,

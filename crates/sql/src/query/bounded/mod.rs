@@ -6,8 +6,10 @@
 //! - gives steps with wide rows batches of fewer ([`Batched`]); a plan of narrow rows gets no such step,
 //! - puts [`sort`] in the place of DataFusion's, which measures every row and goes to disk when it is refused memory,
 //! - has hash joins go to disk, too ([`join`]),
+//! - gives aggregates of many groups compact states ([`groups`]),
 //! - counts the rows that window functions hold ([`held`]).
 
+mod groups;
 mod held;
 mod join;
 mod merge;
@@ -20,6 +22,7 @@ use datafusion::common::Result;
 use datafusion::common::config::ConfigOptions;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::physical_plan::filter::FilterExec;
 use datafusion::physical_plan::joins::{CrossJoinExec, HashJoinExec, NestedLoopJoinExec};
 use datafusion::physical_plan::limit::LocalLimitExec;
@@ -125,6 +128,9 @@ fn replacement(node: Plan, batch_rows: usize) -> Result<Plan> {
     }
     if let Some(join) = node.downcast_ref::<HashJoinExec>() {
         return join::instead_of(join, &node);
+    }
+    if let Some(step) = node.downcast_ref::<AggregateExec>() {
+        return groups::instead_of(step);
     }
     let fetch = node.fetch();
     if fetch.is_some_and(|rows| rows <= PICKED_BATCHES * batch_rows) {
