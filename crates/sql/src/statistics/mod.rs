@@ -41,6 +41,8 @@ pub(crate) const WRONG_BY: f64 = 100.0;
 /// Statistics are stale after so many changed rows and this share of the table, as PostgreSQL's autovacuum has it.
 const STALE_ROWS: f64 = 50.0;
 const STALE_SHARE: f64 = 0.1;
+/// Those that cannot be renewed, as their table is not committed, give way to a guess after so many changes for each row.
+const UNSTORED_CHANGES: f64 = 10.0;
 /// How long a node keeps statistics that another one may have replaced.
 pub const RELOAD_MICROS: i64 = 30_000_000;
 /// The least time between two looks at a table whose plans go wrong.
@@ -83,6 +85,8 @@ struct Entry {
     types: Vec<SqlType>,
     /// The table is known to have no stored statistics that fit.
     is_guess: bool,
+    /// They are of an ANALYZE in the transaction that makes the table, and so not stored.
+    is_unstored: bool,
     read_micros: i64,
     /// Rows that this node has changed since the last analysis, and how many of them before `read_micros`.
     changes: u64,
@@ -164,6 +168,11 @@ impl Statistics {
             }
             let age = now - entry.read_micros;
             entry.known.as_ref().is_none_or(|known| {
+                let beats_guess =
+                    !known.is_exact && (entry.changes as f64) < UNSTORED_CHANGES * known.rows;
+                if entry.is_unstored && beats_guess && is_uncommitted(table, ctx) {
+                    return false;
+                }
                 age > RELOAD_MICROS
                     || entry.is_stale_after(entry.changes - entry.changes_seen)
                     || is_doubted && (known.is_exact || age > DOUBT_MICROS)
@@ -178,7 +187,7 @@ impl Statistics {
                 // An analysis tells whether that is so, and then sees to it.
                 let is_guess = is_guess || outgrown(table, &known).is_some();
                 (entry.known, entry.is_guess) = (Some(Arc::new(known)), is_guess);
-                entry.types = types_of(table);
+                (entry.types, entry.is_unstored) = (types_of(table), false);
             }
         }
         let mut entry = shared.lock();
@@ -230,6 +239,11 @@ impl Statistics {
     }
 }
 
+fn is_uncommitted(table: &Table, ctx: &StatementContext) -> bool {
+    let session = ctx.effects.session();
+    session.is_ok_and(|(instance, _)| instance.committed(table.oid, table.data_id).is_none())
+}
+
 fn types_of(table: &Table) -> Vec<SqlType> {
     let stored = table.columns.iter().filter(|it| !it.is_xmin);
     stored.map(|it| it.sql_type.clone()).collect()
@@ -248,6 +262,12 @@ async fn read(table: &Arc<Table>, ctx: &StatementContext) -> Result<(TableStatis
 }
 
 impl Instance {
+    /// The table with these rows, as all sessions know it.
+    fn committed(&self, oid: u32, data_id: u32) -> Option<Arc<Table>> {
+        let table = self.catalog.current().table(oid).cloned();
+        table.filter(|it| it.data_id == data_id)
+    }
+
     /// A statement has inserted, updated or deleted so many rows.
     pub(crate) fn note_changes(self: &Arc<Self>, table: &Table, rows: u64) {
         let entry = self.runtime.statistics.entry(table);
@@ -265,11 +285,11 @@ impl Instance {
         let before = entry.lock().changes;
         let sample = sample::whole(table, view, self).await?;
         let known = Arc::new(sample.statistics(sample.rows()));
-        let committed = self.catalog.current().table(table.oid).cloned();
-        if let Some(committed) = committed.filter(|it| it.data_id == table.data_id) {
+        let committed = self.committed(table.oid, table.data_id);
+        if let Some(committed) = &committed {
             let at_micros = self.env.clock.wall_micros();
             store::write(&self.coordinator, table, &known, sample.bytes(), at_micros).await?;
-            self.retrain(&committed, &known).await?;
+            self.retrain(committed, &known).await?;
         }
         let mut entry = entry.lock();
         let (read_micros, changes) = (
@@ -280,6 +300,7 @@ impl Instance {
             known: Some(known),
             types: types_of(table),
             is_guess: false,
+            is_unstored: committed.is_none(),
             read_micros,
             changes,
             changes_seen: 0,
@@ -324,14 +345,12 @@ impl Instance {
     async fn analyze_in_turn(self: Arc<Self>, oid: u32, data_id: u32) {
         let (statistics, clock) = (&self.runtime.statistics, &self.env.clock);
         let _turn = statistics.turn.lock().await;
-        let Some(table) = self
-            .catalog
-            .current()
-            .table(oid)
-            .filter(|it| it.data_id == data_id)
-            .cloned()
-        else {
-            statistics.tables.write().remove(&data_id);
+        let Some(table) = self.committed(oid, data_id) else {
+            let entry = statistics.tables.read().get(&data_id).cloned();
+            match entry.filter(|it| it.lock().is_unstored) {
+                Some(entry) => entry.lock().planned = None,
+                None => drop(statistics.tables.write().remove(&data_id)),
+            }
             return;
         };
         let (entry, began) = (statistics.entry(&table), clock.wall_micros());
