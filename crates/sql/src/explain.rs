@@ -214,6 +214,9 @@ impl PlanNode {
             }
         }
         lines.push(line);
+        if !self.output.is_empty() {
+            lines.push(format!("{indent}Output: {}", self.output.join(", ")));
+        }
         for (name, value) in &self.details {
             lines.push([indent.as_str(), name, ": ", &plain(value)].concat());
         }

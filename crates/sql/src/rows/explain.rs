@@ -151,10 +151,7 @@ impl Tree<'_> {
     fn node(&mut self, node: &Node) -> PlanNode {
         self.shown.push(node.id);
         let inputs: Vec<&Node> = match &node.operator {
-            Operator::Step(
-                step @ (Step::Compute(_) | Step::While(_) | Step::Bound { .. }),
-                input,
-            ) if step.values().iter().all(|it| it.queries().next().is_none()) => {
+            Operator::Step(step, input) if step.is_hidden() => {
                 let mut shown = self.node(input);
                 self.describe(node, &mut shown);
                 return shown;

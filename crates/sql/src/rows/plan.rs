@@ -342,6 +342,16 @@ impl Step {
         }
     }
 
+    /// EXPLAIN has no line for it.
+    pub fn is_hidden(&self) -> bool {
+        let is_plain = |value: &Value| value.queries().next().is_none();
+        match self {
+            Step::Compute(values) => values.iter().all(|(_, it)| is_plain(it)),
+            Step::While(conditions) => conditions.iter().all(|it| is_plain(it)),
+            other => matches!(other, Step::Bound { .. }),
+        }
+    }
+
     pub fn collect_reads(&self, out: &mut Vec<Slot>) {
         out.extend(self.values().into_iter().flat_map(|it| &it.reads));
         for aggregate in self.aggregates() {

@@ -90,6 +90,9 @@ impl Session {
                 columns.map(|(at, it)| (it.name.clone(), is_null_extended(&analyzed.plan, at)));
             explanation.plan = explanation.plan.with_output(columns);
         }
+        if options.verbose && explanation.plan.output.is_empty() {
+            explanation.plan.output = results.iter().map(|it| it.name.clone()).collect();
+        }
         let types = results.iter().map(|it| &it.sql_type);
         explanation.plan.set_width(types);
         let ctx = self.context_without_rows();

@@ -229,14 +229,8 @@ impl<'e> Execution<'e> {
         if let Some(staged) = self.staged.filter(|it| it.stages.contains_key(&node.id)) {
             return self.stage(staged, node.id, consumer);
         }
-        // EXPLAIN has no line for such a step.
-        let only_computes = || match &node.operator {
-            Operator::Step(Step::Compute(values), _) => {
-                values.iter().all(|(_, it)| it.subqueries.is_empty())
-            }
-            _ => false,
-        };
-        if self.stopwatch.is_off() || only_computes() {
+        let is_hidden = || matches!(&node.operator, Operator::Step(step, _) if step.is_hidden());
+        if self.stopwatch.is_off() || is_hidden() {
             return self.operate(node, consumer);
         }
         let mut lap = self.stopwatch.begin(node.id, self.work);
