@@ -20,7 +20,7 @@ fn outcome_of(text: &str) -> Result<(Scenario, Outcome), String> {
 
 #[test]
 fn every_scenario_comes_out_as_it_expects() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios");
+    let folder = Path::new("scenarios");
     let files: Vec<_> = fs::read_dir(folder).expect("the folder").collect();
     assert!(!files.is_empty());
     let mut failures = Vec::new();
