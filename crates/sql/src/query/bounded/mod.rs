@@ -6,12 +6,13 @@
 //! - gives steps with wide rows batches of fewer ([`Batched`]); a plan of narrow rows gets no such step,
 //! - puts [`sort`] in the place of DataFusion's, which measures every row and goes to disk when it is refused memory,
 //! - has hash joins go to disk, too ([`join`]),
-//! - gives aggregates of many groups compact states ([`groups`]),
+//! - gives aggregates of many groups compact states ([`groups`]), and those that collect rows small batches ([`long_states`]),
 //! - counts the rows that window functions hold ([`held`]).
 
 mod groups;
 mod held;
 mod join;
+mod long_states;
 mod merge;
 mod sort;
 mod widths;
@@ -31,6 +32,7 @@ use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMerge
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
+use datafusion::prelude::SessionConfig;
 use futures::{TryStreamExt, stream};
 use std::sync::Arc;
 use widths::Widths;
@@ -130,7 +132,7 @@ fn replacement(node: Plan, batch_rows: usize) -> Result<Plan> {
         return join::instead_of(join, &node);
     }
     if let Some(step) = node.downcast_ref::<AggregateExec>() {
-        return groups::instead_of(step);
+        return long_states::in_small_batches(groups::instead_of(step)?);
     }
     let fetch = node.fetch();
     if fetch.is_some_and(|rows| rows <= PICKED_BATCHES * batch_rows) {
@@ -147,6 +149,19 @@ fn replacement(node: Plan, batch_rows: usize) -> Result<Plan> {
         Some(rows) => Arc::new(LocalLimitExec::new(sorted, rows)),
         None => sorted,
     })
+}
+
+fn with_config(context: &TaskContext, config: SessionConfig) -> Arc<TaskContext> {
+    Arc::new(TaskContext::new(
+        context.task_id(),
+        context.session_id(),
+        config,
+        context.scalar_functions().clone(),
+        context.higher_order_functions().clone(),
+        context.aggregate_functions().clone(),
+        context.window_functions().clone(),
+        context.runtime_env(),
+    ))
 }
 
 /// Runs its input with batches of `rows`, and gives at most `cut_rows` at a time.
@@ -166,20 +181,10 @@ impl Passing for Batched {
         partition: usize,
         context: Arc<TaskContext>,
     ) -> Result<SendableRecordBatchStream> {
-        let context = TaskContext::new(
-            context.task_id(),
-            context.session_id(),
-            context
-                .session_config()
-                .clone()
-                .with_batch_size(self.rows.min(context.session_config().batch_size())),
-            context.scalar_functions().clone(),
-            context.higher_order_functions().clone(),
-            context.aggregate_functions().clone(),
-            context.window_functions().clone(),
-            context.runtime_env(),
-        );
-        let batches = input.execute(partition, Arc::new(context))?;
+        let config = context.session_config().clone();
+        let rows = self.rows.min(config.batch_size());
+        let context = with_config(&context, config.with_batch_size(rows));
+        let batches = input.execute(partition, context)?;
         let Some(rows) = self.cut_rows else {
             return Ok(batches);
         };
