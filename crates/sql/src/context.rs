@@ -243,6 +243,8 @@ pub struct StatementContext {
     pub calls: Option<Arc<Calls>>,
     /// Where calls of routines go; `None`: the session answers none.
     pub queue: Option<Arc<crate::routines::CallQueue>>,
+    /// Where the executors count under EXPLAIN ANALYZE.
+    pub profile: Option<Arc<crate::explain::profile::Profile>>,
 }
 
 impl std::ops::Deref for StatementContext {

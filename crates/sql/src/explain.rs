@@ -2,6 +2,8 @@
 
 pub mod expressions;
 mod markup;
+pub(crate) mod outline;
+pub(crate) mod profile;
 
 use crate::context::StatementContext;
 use crate::direct::AccessPath;
@@ -12,7 +14,7 @@ use types::{Datum, SqlType};
 /// What PostgreSQL takes a value of varying length for without statistics.
 const GUESSED_VALUE_BYTES: usize = 32;
 /// What the estimates and measurements of a step usually take in its line.
-const NUMBERS_BYTES: usize = 96;
+const NUMBERS_BYTES: usize = 104;
 
 /// A step of any executor's plan.
 #[derive(Default)]
@@ -39,7 +41,7 @@ pub struct PlanNode {
 }
 
 /// Of one loop. Costs are about microseconds.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub struct Estimated {
     pub startup_cost: f64,
     pub total_cost: f64,
@@ -52,13 +54,27 @@ pub struct Measured {
     pub loops: u64,
     pub rows: u64,
     pub nanos: u64,
+    /// Until the first row of each loop.
+    pub startup_nanos: u64,
+}
+
+/// Of a trigger, or of the checks and actions of a foreign key, which are triggers in PostgreSQL.
+#[derive(Default)]
+pub struct TriggerTime {
+    pub name: String,
+    pub is_constraint: bool,
+    pub relation: String,
+    pub calls: usize,
+    pub nanos: u64,
 }
 
 /// A plan, and what is said of the statement as a whole.
+#[derive(Default)]
 pub struct Explanation {
     pub plan: PlanNode,
     /// `Executor` and its like, with their values.
     pub facts: Vec<(&'static str, String)>,
+    pub triggers: Vec<TriggerTime>,
     /// If the statement ran.
     pub times: Option<Times>,
 }
@@ -108,17 +124,23 @@ impl PlanNode {
         }
     }
 
+    /// So many rows of all its loops have not met its filter.
+    pub fn add_removed(&mut self, rows: u64) {
+        let each = self.measured.map(|it| Measured { rows, ..it }.loop_rows());
+        let shown = |rows: u64| ("Rows Removed by Filter", rows.into());
+        self.details.extend(each.filter(|it| *it > 0).map(shown));
+    }
+
     /// Makes a filter a part of the scan, join or aggregate below it, as it is in PostgreSQL.
     pub fn folded(mut self) -> PlanNode {
-        let Some(input) = self.inputs.first().filter(|_| self.kind == "Filter") else {
+        if self.kind != "Filter" || self.inputs.is_empty() {
             return self;
-        };
-        if let Some((all, kept)) = input.measured.zip(self.measured) {
-            let rows = all.rows.saturating_sub(kept.rows);
-            let removed = Some(Measured { rows, ..kept }.loop_rows()).filter(|it| *it > 0);
-            let removed = removed.map(|rows| ("Rows Removed by Filter", rows.into()));
-            self.details.extend(removed);
         }
+        if let Some((all, kept)) = self.inputs[0].measured.zip(self.measured) {
+            let rows = all.rows.saturating_sub(kept.rows);
+            self.add_removed(rows);
+        }
+        let input = &self.inputs[0];
         let takes_filter = ["Scan", "Lookup", "Loop", "Aggregate"]
             .iter()
             .any(|it| input.kind.contains(it));
@@ -206,7 +228,9 @@ impl PlanNode {
             Some(it) => {
                 line += " (actual";
                 if options.timing {
-                    push_number(&mut line, " time=", it.millis(), 3);
+                    let [startup, total] = it.millis();
+                    push_number(&mut line, " time=", startup, 3);
+                    push_number(&mut line, "..", total, 3);
                 }
                 push_number(&mut line, " rows=", it.loop_rows() as f64, 0);
                 push_number(&mut line, " loops=", it.loops as f64, 0);
@@ -242,11 +266,10 @@ impl PlanNode {
             ]);
         }
         if let Some(it) = self.measured {
-            fields.extend(
-                options
-                    .timing
-                    .then(|| ("Actual Total Time", rounded(it.millis()))),
-            );
+            if options.timing {
+                let names = ["Actual Startup Time", "Actual Total Time"];
+                fields.extend(names.into_iter().zip(it.millis().map(rounded)));
+            }
             fields.extend([
                 ("Actual Rows", it.loop_rows().into()),
                 ("Actual Loops", it.loops.into()),
@@ -270,13 +293,62 @@ impl PlanNode {
 }
 
 impl Measured {
+    /// One loop that has all its rows before it gives the first.
+    pub fn once(rows: usize, nanos: u64) -> Measured {
+        Measured {
+            loops: 1,
+            rows: rows as u64,
+            nanos,
+            startup_nanos: nanos,
+        }
+    }
+
     fn loop_rows(&self) -> u64 {
         (self.rows + self.loops / 2) / self.loops.max(1)
     }
 
-    /// Of one loop.
-    fn millis(&self) -> f64 {
-        self.nanos as f64 / self.loops.max(1) as f64 / 1e6
+    /// Of one loop: until its first row, and until its end.
+    fn millis(&self) -> [f64; 2] {
+        let nanos = [self.startup_nanos.min(self.nanos), self.nanos];
+        nanos.map(|it| it as f64 / self.loops.max(1) as f64 / 1e6)
+    }
+}
+
+impl std::ops::AddAssign for Measured {
+    fn add_assign(&mut self, other: Measured) {
+        self.loops += other.loops;
+        self.rows += other.rows;
+        self.nanos += other.nanos;
+        self.startup_nanos += other.startup_nanos;
+    }
+}
+
+impl TriggerTime {
+    fn line(&self, options: ExplainOptions) -> String {
+        let kind = if self.is_constraint {
+            "for constraint "
+        } else {
+            ""
+        };
+        let mut line = format!("Trigger {kind}{} on {}:", self.name, self.relation);
+        if options.timing {
+            push_number(&mut line, " time=", self.nanos as f64 / 1e6, 3);
+        }
+        format!("{line} calls={}", self.calls)
+    }
+
+    fn json(&self, options: ExplainOptions) -> Value {
+        let name = || Value::from(self.name.as_str());
+        let mut fields = vec![("Trigger Name", name())];
+        fields.extend(self.is_constraint.then(|| ("Constraint Name", name())));
+        fields.push(("Relation", self.relation.as_str().into()));
+        fields.extend(
+            options
+                .timing
+                .then(|| ("Time", rounded(self.nanos as f64 / 1e6))),
+        );
+        fields.push(("Calls", self.calls.into()));
+        object(fields)
     }
 }
 
@@ -290,10 +362,12 @@ impl Explanation {
                 .iter()
                 .map(|(name, value)| format!("{name}: {value}")),
         );
-        lines.extend(
-            self.millis(options)
-                .map(|(name, millis)| format!("{name}: {millis:.3} ms")),
-        );
+        lines.extend(self.triggers.iter().map(|it| it.line(options)));
+        for (name, millis) in self.millis(options) {
+            let mut line = name.to_owned();
+            push_number(&mut line, ": ", millis, 3);
+            lines.push(line + " ms");
+        }
         lines
     }
 
@@ -319,6 +393,12 @@ impl Explanation {
                 .iter()
                 .map(|(name, value)| (*name, value.as_str().into())),
         );
+        if self.times.is_some() {
+            fields.push((
+                "Triggers",
+                self.triggers.iter().map(|it| it.json(options)).collect(),
+            ));
+        }
         fields.extend(
             self.millis(options)
                 .map(|(name, millis)| (name, rounded(millis))),

@@ -235,6 +235,7 @@ impl World {
             constraints: None,
             calls: None,
             queue: None,
+            profile: None,
         }
     }
 

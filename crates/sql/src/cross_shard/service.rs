@@ -175,6 +175,7 @@ impl Instance {
             constraints: None,
             calls: None,
             queue: None,
+            profile: None,
         }
     }
 }

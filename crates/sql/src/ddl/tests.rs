@@ -166,6 +166,7 @@ impl World {
             constraints: None,
             calls: None,
             queue: None,
+            profile: None,
         }
     }
 

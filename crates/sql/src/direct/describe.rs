@@ -3,85 +3,138 @@
 use super::Scalar;
 use super::access::{AccessPath, conjuncts};
 use super::query::{DirectQuery, Source};
-use super::rivals::Chosen;
-use super::steps::Step;
-use crate::context::StatementContext;
+use super::rivals::{Paths, Wanted};
+use super::steps::{Step, limits};
 use crate::ddl::quote_ident;
-use crate::explain::PlanNode;
 use crate::explain::expressions::{Names, sort_key};
+use crate::explain::outline::Explainer;
+use crate::explain::profile::{Part, address};
+use crate::explain::{Estimated, Measured, PlanNode};
+use crate::rows::estimate_scan;
 use crate::table_codec::Access;
-use types::{Datum, Result};
+use types::Datum;
 
 impl DirectQuery {
+    /// Without what an execution chooses, estimates or counts.
     pub fn explain(&self) -> PlanNode {
         let source = match &self.source {
             Source::OneRow => PlanNode::new("Result"),
-            Source::Table { path, .. } => path.explain_with_conditions(),
+            Source::Table { path, .. } => path.explain_with_conditions(&[]),
         };
-        self.over(source, None)
+        self.over(source, false, None)
     }
 
-    /// With the indexes by which it would lock rows in this execution.
-    pub async fn explain_for(&self, params: &[Datum], ctx: &StatementContext) -> Result<PlanNode> {
-        let (Source::Table { path, .. }, true) = (&self.source, self.locks_rows()) else {
-            return Ok(self.explain());
+    /// For one execution.
+    pub async fn explain_for(&self, to: &mut Explainer<'_>) -> PlanNode {
+        let Source::Table { path, .. } = &self.source else {
+            let source = PlanNode {
+                estimated: Some(Estimated::default()),
+                measured: to.counts.is_some().then(|| Measured::once(1, 0)),
+                ..PlanNode::new("Result")
+            };
+            return self.over(source, false, Some(to));
         };
+        if !self.locks_rows() {
+            return self.over(path.scan_by(&path.alone(), to).await, false, Some(to));
+        }
         // A generic plan does not know its LIMIT.
-        let wanted = self.wanted(params, ctx).unwrap_or(super::rivals::Wanted {
+        let wanted = self.wanted(to.params, to.ctx).unwrap_or(Wanted {
             order: &self.order,
             rows: None,
         });
-        let chosen = path.cheapest(wanted, params, ctx).await;
-        let source = match &chosen.paths[..] {
-            _ if self.order.is_empty() => return Ok(self.over(chosen.explain(), None)),
-            [only] if only.gives_order(&self.order) => chosen.explain(),
-            _ => {
-                let (mut sort, names) = (PlanNode::new("Sort"), path.names());
-                let keys = self.order.iter();
-                let keys =
-                    keys.map(|it| sort_key(names.get(it.column), it.ascending, it.nulls_first));
-                sort.add_keys("Sort Key", keys.collect());
-                sort.over(chosen.explain())
-            }
-        };
-        Ok(self.over(source, self.sort().map(|_| self.streaming)))
+        let paths = path.chosen_for(wanted, to).await;
+        let mut source = path.scan_by(&paths, to).await;
+        let is_ordered = matches!(&paths[..], [only] if only.gives_order(&self.order));
+        if !self.order.is_empty() && !is_ordered {
+            let (mut sort, names) = (PlanNode::new("Sort"), path.names(&[]));
+            let keys = self.order.iter();
+            let keys = keys.map(|it| sort_key(names.get(it.column), it.ascending, it.nulls_first));
+            sort.add_keys("Sort Key", keys.collect());
+            sort.estimated = source.estimated.map(blocking);
+            sort.measured = to.measured(Part::Sort(address(self)));
+            source = sort.over(source);
+        }
+        self.over(source, !self.order.is_empty(), Some(to))
     }
 
-    /// `done`: a step that the source stands for.
-    fn over(&self, mut plan: PlanNode, done: Option<usize>) -> PlanNode {
-        let mut names = match &self.source {
-            Source::OneRow => Names::default(),
-            Source::Table { path, .. } => path.names(),
+    /// `is_sorted`: the source stands for the sort before the locks.
+    fn over(&self, mut plan: PlanNode, is_sorted: bool, to: Option<&Explainer<'_>>) -> PlanNode {
+        let params = to.map_or(&[][..], |it| it.params);
+        let (mut names, in_scan) = match &self.source {
+            Source::OneRow => (Names::of_columns(std::iter::empty(), params), 0),
+            Source::Table { path, .. } => (path.names(params), self.streaming),
         };
-        for (at, step) in self.steps.iter().enumerate() {
-            if let Some(node) = node_of(step, &mut names).filter(|_| Some(at) != done) {
-                plan = node.over(plan).folded();
+        let locks_at = self.locks_rows().then(|| self.steps_before_locks());
+        let measured = |part| to?.measured(part);
+        for at in 0..=self.steps.len() {
+            if locks_at == Some(at) {
+                let mut locks = PlanNode::new("LockRows");
+                locks.estimated = plan.estimated;
+                locks.measured = measured(Part::Locks(address(self)));
+                plan = locks.over(plan);
             }
-        }
-        if self.locks_rows() {
-            plan = PlanNode::new("LockRows").over(plan);
+            let Some(step) = self.steps.get(at) else {
+                break;
+            };
+            let measured = match locks_at == Some(at + 1) {
+                _ if at < in_scan => plan.measured,
+                true if is_sorted => continue,
+                true => measured(Part::Sort(address(self))),
+                false => measured(Part::Step(address(step))),
+            };
+            let Some(mut node) = node_of(step, &mut names) else {
+                plan.measured = measured;
+                continue;
+            };
+            node.estimated = plan.estimated.zip(to).map(|(it, to)| after(step, it, to));
+            node.measured = measured;
+            plan = node.over(plan).folded();
         }
         plan.label += "  (direct)";
         plan
     }
 }
 
-impl Chosen<'_> {
-    pub fn explain(&self) -> PlanNode {
-        match &self.paths[..] {
-            [] => PlanNode::new("Result"),
-            [only] => only.explain_with_conditions(),
-            paths => paths.iter().fold(PlanNode::new("Append"), |all, it| {
-                all.over(it.explain_with_conditions())
-            }),
+impl AccessPath {
+    /// The scan of a change, for one execution.
+    pub async fn explain_for(&self, to: &mut Explainer<'_>) -> PlanNode {
+        let paths = self.chosen_for(Wanted::default(), to).await;
+        self.scan_by(&paths, to).await
+    }
+
+    async fn chosen_for(&self, wanted: Wanted<'_>, to: &mut Explainer<'_>) -> Paths<'_> {
+        match &mut to.counts {
+            Some(counts) => counts.take_paths(self),
+            None => self.cheapest(wanted, to.params, to.ctx).await.paths,
         }
     }
-}
 
-impl AccessPath {
-    /// Of a path whose parameters are the statement's.
-    pub fn explain_with_conditions(&self) -> PlanNode {
-        let (mut node, names) = (self.explain(false), self.names());
+    /// `paths`: itself or its rivals.
+    async fn scan_by(&self, paths: &Paths<'_>, to: &Explainer<'_>) -> PlanNode {
+        let mut scans =
+            Vec::from_iter(paths.iter().map(|it| it.explain_with_conditions(to.params)));
+        let mut node = match scans.len() {
+            0 => PlanNode::new("Result"),
+            1 => scans.remove(0),
+            _ => scans
+                .into_iter()
+                .fold(PlanNode::new("Append"), PlanNode::over),
+        };
+        if to.options.costs {
+            let estimated = estimate_scan(self, paths, to.params, to.ctx, to.runtime);
+            node.estimated = Some(Box::pin(estimated).await);
+        }
+        node.measured = to.measured(Part::Scan(address(self)));
+        node.add_removed(
+            to.measured(Part::Removed(address(self)))
+                .map_or(0, |it| it.rows),
+        );
+        node
+    }
+
+    /// Of a path whose parameters are the statement's. Those without values are shown by their numbers.
+    pub fn explain_with_conditions(&self, params: &[Datum]) -> PlanNode {
+        let (mut node, names) = (self.explain(false), self.names(params));
         let terms = |of: &Option<Scalar>| {
             Vec::from_iter(of.iter().flat_map(conjuncts).map(|it| names.text(it)))
         };
@@ -92,9 +145,9 @@ impl AccessPath {
         node
     }
 
-    fn names(&self) -> Names {
+    fn names(&self, params: &[Datum]) -> Names {
         let columns = self.codec.table().columns.iter();
-        columns.map(|it| quote_ident(&it.name)).collect()
+        Names::of_columns(columns.map(|it| quote_ident(&it.name)), params)
     }
 
     /// `Index Scan using t_pkey on t`. `is_covered`: the index has all that is read.
@@ -141,7 +194,7 @@ impl AccessPath {
 fn node_of(step: &Step, names: &mut Names) -> Option<PlanNode> {
     Some(match step {
         Step::Project(items) => {
-            *names = items.iter().map(|it| names.text(it)).collect();
+            names.replace(items.iter().map(|it| names.text(it)).collect());
             return None;
         }
         Step::Filter(condition) => {
@@ -162,12 +215,43 @@ fn node_of(step: &Step, names: &mut Names) -> Option<PlanNode> {
                 true => format!("unnest({})", names.get(*place)),
                 false => names.get(*place),
             };
-            *names = columns.iter().map(name).collect();
+            names.replace(columns.iter().map(name).collect());
             PlanNode::new("ProjectSet")
         }
         Step::Aggregate(aggregates) => {
-            *names = aggregates.iter().map(|_| "(aggregate)".into()).collect();
+            names.replace(aggregates.iter().map(|_| "(aggregate)".into()).collect());
             PlanNode::new("Aggregate")
         }
     })
+}
+
+/// The steps themselves are taken to cost nothing beside the scan.
+fn after(step: &Step, input: Estimated, to: &Explainer<'_>) -> Estimated {
+    match step {
+        Step::Sort(_) | Step::Distinct(_) => blocking(input),
+        Step::Aggregate(_) => Estimated {
+            rows: 1.0,
+            ..blocking(input)
+        },
+        Step::Limit { skip, fetch } => {
+            let (skip, fetch) =
+                limits(skip.as_ref(), fetch.as_ref(), to.params, to.ctx).unwrap_or_default();
+            let all = input.rows.max(1.0);
+            let taken = fetch.map_or(all, |it| all.min(it.saturating_add(skip) as f64));
+            Estimated {
+                total_cost: input.startup_cost
+                    + (input.total_cost - input.startup_cost) * taken / all,
+                rows: taken - skip as f64,
+                ..input
+            }
+        }
+        Step::Project(_) | Step::Filter(_) | Step::Unnest { .. } => input,
+    }
+}
+
+fn blocking(input: Estimated) -> Estimated {
+    Estimated {
+        startup_cost: input.total_cost,
+        ..input
+    }
 }

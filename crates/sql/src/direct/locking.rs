@@ -8,6 +8,7 @@ use super::rivals::{Chosen, Paths, Wanted};
 use super::scalar::Scalar;
 use super::steps::{SortKey, Step, sort_tagged};
 use crate::context::StatementContext;
+use crate::explain::profile::{Part, address};
 use crate::query::KeptRows;
 use crate::query::planner::LockWait;
 use crate::table_codec::row_lock_error;
@@ -54,7 +55,7 @@ impl DirectQuery {
     }
 
     /// How many of its steps are done when rows are locked.
-    fn steps_before_locks(&self) -> usize {
+    pub(super) fn steps_before_locks(&self) -> usize {
         self.streaming + usize::from(self.sort().is_some())
     }
 
@@ -82,23 +83,29 @@ impl Locking<'_> {
             mut paths,
             patience,
         } = path.cheapest(wanted, params, ctx).await;
+        let timer = ctx.timer();
+        let finish = |rows: Vec<Row>| {
+            timer.end(Part::Locks(address(query)), rows.len());
+            query.finish(rows, done, timer, ctx, params)
+        };
         let mut first = First::default();
         if let ([only], Some(enough)) = (&paths[..], wanted.rows)
             && only.gives_order(wanted.order)
         {
             first = self.first(only, enough, patience).await?;
             if first.is_all {
-                return query.finish(first.rows, done, ctx, params);
+                return finish(first.rows);
             }
             paths = path.cheapest(Wanted::default(), params, ctx).await.paths;
         }
         let mut found = self.sorted(&paths).await?;
+        timer.end(Part::Sort(address(query)), found.len());
         found.retain(|(key, _)| !first.tried.contains(key));
         let (enough, mut rows) = (query.rows_needed(done, ctx, params)?, first.rows);
         let keys = Vec::from_iter(found.into_iter().map(|(key, _)| key));
         self.lock_rows(&keys, enough.unwrap_or(usize::MAX), &mut rows)
             .await?;
-        query.finish(rows, done, ctx, params)
+        finish(rows)
     }
 
     /// Adds to `rows` until there are enough. No row is asked for that could lie beyond those.
@@ -146,6 +153,7 @@ impl Locking<'_> {
         };
         let (mut search, mut first) = (is_own.then(skip).flatten(), First::default());
         let mut gathered: Vec<Key> = Vec::new();
+        let (mut scan, mut read, mut kept) = (ctx.timer(), 0, 0);
         first.is_all = true;
         while first.rows.len() < enough {
             if patience.is_some_and(|most| cursor.rows_read() > most) {
@@ -160,6 +168,7 @@ impl Locking<'_> {
                 break;
             };
             ctx.pace().await?;
+            read += 1;
             if let Some(going) = search {
                 let row = decode_wanted(&path.codec, &value, self.columns)?;
                 search = going.pass(&key, &row, ctx, params)?;
@@ -170,15 +179,19 @@ impl Locking<'_> {
             {
                 first.tried.extend(patience.map(|_| key.clone()));
                 gathered.push(key);
+                kept += 1;
                 if gathered.len() >= MAX_PAGE_ROWS.min(enough - first.rows.len())
                     || query.waits
                     || !self.transaction.is_far(&gathered[0], self.lock.mode)
                 {
+                    let locking = ctx.timer();
                     self.lock_rows(&gathered, enough, &mut first.rows).await?;
+                    scan.leave_out(locking);
                     gathered.clear();
                 }
             }
         }
+        scan.end_scan(self.path, kept, read - kept);
         self.lock_rows(&gathered, enough, &mut first.rows).await?;
         Ok(first)
     }
@@ -200,6 +213,7 @@ impl Locking<'_> {
             texts: key.texts,
         }));
         let by_step = query.sort().filter(|_| query.order.is_empty());
+        let (scan, mut read) = (ctx.timer(), 0);
         for path in paths {
             let path = &*path.for_execution(params, ctx);
             ctx.note_scan(path);
@@ -219,9 +233,11 @@ impl Locking<'_> {
                     self.memory.add(std::slice::from_ref(&row))?;
                     found.push((key, row));
                 }
+                read += 1;
                 ctx.pace().await?;
             }
         }
+        scan.end_scan(self.path, found.len(), read - found.len());
         match by_step.unwrap_or(&by_columns) {
             [] => Ok(found),
             keys => sort_tagged(found, keys, params, ctx),

@@ -8,6 +8,7 @@ use super::sets::ROWS_BEFORE_FOLDING;
 use super::steps::{Step, limits, project};
 use crate::context::{ReadView, StatementContext};
 use crate::dml::MAX_RESTARTS;
+use crate::explain::profile::{Part, Timer, address};
 use crate::query::planner::LockWait;
 use crate::table_codec::{Access, TableCodec};
 use crate::waiting::settled;
@@ -167,21 +168,24 @@ impl DirectQuery {
         ctx: &StatementContext,
         params: &[Datum],
     ) -> Result<Option<Vec<Row>>> {
-        let Source::Table { path, .. } = &self.source else {
+        let timer = ctx.timer();
+        let Source::Table { path: own, .. } = &self.source else {
             // A function that takes long would neither hear of a cancel request here nor let others go first.
             if self.may_leave || !self.waits && params.iter().any(is_large) {
                 return Ok(None);
             }
-            let one_row = |ctx: &StatementContext| self.finish(vec![Vec::new()], 0, ctx, params);
-            return match self.waits {
+            let one_row =
+                |ctx: &StatementContext| self.finish(vec![Vec::new()], 0, timer, ctx, params);
+            let rows = match self.waits {
                 true if matches!(self.rows_needed(0, ctx, params), Ok(Some(0))) => {
-                    self.finish(Vec::new(), 0, ctx, params).map(Some)
+                    self.finish(Vec::new(), 0, timer, ctx, params)
                 }
-                true => settled(ctx, one_row).await.map(Some),
-                false => one_row(ctx).map(Some),
+                true => settled(ctx, one_row).await,
+                false => one_row(ctx),
             };
+            return rows.map(Some);
         };
-        let path = &*path.for_execution(params, ctx);
+        let path = &*own.for_execution(params, ctx);
         // DataFusion computes apart from the session, but reads no other index than the primary one by itself.
         let takes_long = self.may_take_long
             && (self.steps.iter().any(|step| step.makes_large_value(params))
@@ -202,6 +206,7 @@ impl DirectQuery {
                 Some(key) => reader.get(&key).await?,
                 None => None,
             };
+            let read = usize::from(found.is_some());
             let rows = match found {
                 Some(value) if self.waits => Vec::from_iter(
                     Box::pin(settled(ctx, |ctx| self.row(&value, path, ctx, params))).await?,
@@ -209,15 +214,18 @@ impl DirectQuery {
                 Some(value) => self.row(&value, path, ctx, params)?.into_iter().collect(),
                 None => Vec::new(),
             };
+            timer.end_scan(own, rows.len(), read - rows.len());
             if self.streaming == self.steps.len() {
                 return Ok(Some(rows));
             }
-            return self.finish(rows, self.streaming, ctx, params).map(Some);
+            return self
+                .finish(rows, self.streaming, timer, ctx, params)
+                .map(Some);
         }
         let enough = self.rows_needed(self.streaming, ctx, params)?;
         let exact = enough.filter(|_| path.residual.is_none() && self.only_projects());
         let mut cursor = path.open(params, ctx, exact)?;
-        let mut rows = Vec::new();
+        let (mut rows, mut removed) = (Vec::new(), 0);
         let mut memory = ctx.large_values.kept_rows();
         let mut steps = Cow::Borrowed(&self.steps[..self.streaming]);
         while enough.is_none_or(|enough| rows.len() < enough) {
@@ -233,6 +241,7 @@ impl DirectQuery {
                     self.through(&steps, &value, path.residual.as_ref(), ctx, params, false)?
                 }
             };
+            removed += usize::from(row.is_none());
             if let Some(row) = row {
                 memory.add(std::slice::from_ref(&row))?;
                 if self.repeatable && memory.bytes() > MAX_BYTES_KEPT && !rows.is_empty() {
@@ -250,7 +259,9 @@ impl DirectQuery {
                 }
             }
         }
-        self.finish(rows, self.streaming, ctx, params).map(Some)
+        timer.end_scan(own, rows.len(), removed);
+        self.finish(rows, self.streaming, timer, ctx, params)
+            .map(Some)
     }
 
     /// How many rows the step at `from` must be given, if a LIMIT comes next after steps that keep their
@@ -351,11 +362,13 @@ impl DirectQuery {
         &self,
         mut rows: Vec<Row>,
         done: usize,
+        timer: Timer<'_>,
         ctx: &StatementContext,
         params: &[Datum],
     ) -> Result<Vec<Row>> {
         for step in &self.steps[done..] {
             step.apply(&mut rows, params, ctx)?;
+            timer.end(Part::Step(address(step)), rows.len());
         }
         Ok(rows)
     }

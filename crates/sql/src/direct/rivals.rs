@@ -81,6 +81,11 @@ impl AccessPath {
         !self.others.is_empty() || self.deriving.is_some()
     }
 
+    /// Without any rival.
+    pub fn alone(&self) -> Paths<'_> {
+        smallvec![Cow::Borrowed(self)]
+    }
+
     /// Itself or its rivals, by the table's statistics.
     pub async fn cheapest(
         &self,
@@ -95,10 +100,12 @@ impl AccessPath {
                 .runtime
                 .statistics
                 .of_table(self.codec.table(), ctx, false);
-            return self.cheapest_by(&*Box::pin(statistics).await, wanted, params, ctx);
+            let chosen = self.cheapest_by(&*Box::pin(statistics).await, wanted, params, ctx);
+            ctx.note_rivals(self, &chosen.paths);
+            return chosen;
         }
         Chosen {
-            paths: smallvec![Cow::Borrowed(self)],
+            paths: self.alone(),
             patience: None,
         }
     }
@@ -134,7 +141,7 @@ impl AccessPath {
     ) -> Chosen<'_> {
         let share = |path: &AccessPath| path.indexed_share() * path.share(statistics, params, ctx);
         let assumed = &mut Vec::new();
-        let mut all: Vec<Paths<'_>> = vec![smallvec![Cow::Borrowed(self)]];
+        let mut all: Vec<Paths<'_>> = vec![self.alone()];
         match self.search(Judge {
             params,
             ctx,

@@ -1,11 +1,13 @@
 //! What a plan is, for the session and for EXPLAIN.
 
 use super::change::Find;
-use super::insert::Source;
+use super::insert::{Given, Source};
 use super::returning::Returning;
 use super::{DmlPlan, Work};
 use crate::catalog::descriptor::Table;
-use crate::explain::PlanNode;
+use crate::explain::outline::Outline;
+use crate::explain::profile::{Part, address};
+use crate::explain::{Estimated, PlanNode};
 use txn::kv::LockMode;
 use types::routine::Event;
 
@@ -148,40 +150,71 @@ impl DmlPlan {
     }
 
     /// For EXPLAIN.
-    pub fn explain(&self) -> PlanNode {
+    pub fn outline(&self) -> Outline<'_> {
         match &self.rules {
-            Some(rules) => rules.explain(self),
-            None => self.explain_own(),
+            Some(rules) => rules.outline(self),
+            None => self.own_outline(),
         }
     }
 
     /// Without what rules make of it.
-    pub(super) fn explain_own(&self) -> PlanNode {
+    pub(super) fn own_outline(&self) -> Outline<'_> {
         let verb = match self.command {
             "INSERT" => "Insert",
             "UPDATE" => "Update",
             "MERGE" => "Merge",
             _ => "Delete",
         };
-        let source = match &self.work {
-            Work::Merge(_) => PlanNode::new("Query"),
-            Work::Insert(insert) => PlanNode::new(match &insert.source {
-                Source::Values(rows) if rows.len() == 1 => "Result",
-                Source::Values(_) => "Values Scan",
-                Source::Query { .. } => "Query",
-            }),
-            Work::Change(change) => match &change.find {
-                Find::Direct { path, .. } => path.explain_with_conditions(),
-                _ => PlanNode::new("Query"),
-            },
+        let inputs = match &self.work {
+            Work::Merge(merge) => vec![Outline::Query(&merge.query, None)],
+            Work::Insert(insert) => vec![insert.source.outline()],
+            Work::Change(change) => {
+                let found = match &change.find {
+                    Find::Direct { path, .. } => Some(Outline::Scan(path)),
+                    Find::Query(query, _) | Find::View(query) => Some(Outline::Query(query, None)),
+                    Find::Current(_) => None,
+                };
+                let values = change.row_values.iter();
+                values
+                    .map(|it| Outline::Query(&it.query.query, None))
+                    .chain(found)
+                    .collect()
+            }
         };
-        let mut plan = PlanNode::new(verb).on(&self.target.table.name).over(source);
+        let mut plan = PlanNode::new(verb).on(&self.target.table.name);
         plan.kind = "ModifyTable".into();
         plan.properties.push(("Operation", verb.into()));
         if self.is_direct() {
             plan.label += "  (direct)";
         }
-        plan
+        Outline::Step(Box::new(plan), Some(Part::Change(address(self))), inputs)
+    }
+}
+
+impl Source {
+    fn outline(&self) -> Outline<'_> {
+        let rows = match self {
+            Source::Query { query, .. } => return Outline::Query(query, None),
+            Source::Values(rows) => rows,
+        };
+        let mut node = PlanNode::new(if rows.len() == 1 {
+            "Result"
+        } else {
+            "Values Scan"
+        });
+        node.estimated = Some(Estimated {
+            rows: rows.len() as f64,
+            ..Estimated::default()
+        });
+        let queries = rows.iter().flatten().filter_map(|it| match it {
+            Given::Query(source) => Some(source.outline()),
+            Given::Default | Given::Value(_) => None,
+        });
+        Outline::Step(
+            Box::new(node),
+            Some(Part::Values(address(self))),
+            queries.collect(),
+        )
     }
 }
 

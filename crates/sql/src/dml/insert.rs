@@ -17,6 +17,7 @@ use super::writer::Writer;
 use super::{DmlPlan, DmlResult};
 use crate::context::StatementContext;
 use crate::direct::convert;
+use crate::explain::profile::{Part, address};
 use crate::query::Runtime;
 use crate::query::casts::CastUdf;
 use crate::query::planner::AnalyzedQuery;
@@ -177,6 +178,7 @@ impl Insert {
         let ctx = writer.ctx;
         match &self.source {
             Source::Values(rows) => {
+                let mut timer = ctx.timer();
                 let loan = ctx.lend(writer.txn);
                 let mut found = subquery_values(rows, runtime, params, ctx)
                     .await?
@@ -196,9 +198,12 @@ impl Insert {
                             Given::Default => plan.target.default_value(*position, ctx).await?,
                         };
                     }
+                    let writing = ctx.timer();
                     self.write(plan, writer, runtime, row, params, written)
                         .await?;
+                    timer.leave_out(writing);
                 }
+                timer.end(Part::Values(address(&self.source)), rows.len());
             }
             Source::Query { query, casts } => {
                 let mut rows = match query.takes_turns {

@@ -41,7 +41,7 @@ use types::routine::Event;
 use types::{Datum, Error, Result, Row, SqlType};
 
 pub(super) struct Merge {
-    query: AnalyzedQuery,
+    pub query: AnalyzedQuery,
     /// The clause's number follows it.
     identity: RowIdentity,
     /// By clause; `None`: DO NOTHING.

@@ -58,6 +58,7 @@ use crate::catalog::Relation;
 use crate::catalog::descriptor::{ObjectId, Table};
 use crate::catalog::xmin::XMIN;
 use crate::context::StatementContext;
+use crate::explain::profile::{Part, address};
 use crate::query::names;
 use crate::query::planner::Planner;
 use crate::query::system_columns::names_column;
@@ -246,7 +247,7 @@ impl DmlPlan {
                 &own
             }
         };
-        let policy = ctx.wait_policy();
+        let (policy, mut timer) = (ctx.wait_policy(), ctx.timer());
         txn.lock(&self.target.lock_key, LockMode::KeyShare, policy)
             .await?;
         let mut writer = Writer::new(&self.set, txn, ctx);
@@ -274,6 +275,7 @@ impl DmlPlan {
         if self.view_checks.is_some() {
             Box::pin(self.check_views(&mut result, writer.txn, ctx, runtime)).await?;
         }
+        let triggers = ctx.timer();
         // Actions of foreign keys are subject to no policies.
         writer.guard = None;
         if ctx.parts.is_some() {
@@ -283,10 +285,12 @@ impl DmlPlan {
         if !writer.events.is_empty() {
             Box::pin(writer.end_events()).await?;
         }
+        timer.leave_out(triggers);
         result.deferred.add(&self.set, writer.deferred);
         if let Some(returned) = self.returned.as_ref().filter(|it| it.takes_queries()) {
             Box::pin(result.finish_returning(returned, txn, ctx, runtime, params)).await?;
         }
+        timer.end(Part::Change(address(self)), result.rows.len());
         Ok(result)
     }
 

@@ -20,6 +20,9 @@ use super::returning::select;
 use crate::catalog::descriptor::ObjectId;
 use crate::context::StatementContext;
 use crate::direct::{DirectQuery, Input, Scalar, compile_query, limits};
+use crate::explain::PlanNode;
+use crate::explain::outline::Outline;
+use crate::explain::profile::{Part, address};
 use crate::query::coerce::CastContext;
 use crate::query::planner::{AnalyzedQuery, LockStrength, LockWait, Planner};
 use crate::query::{Runtime, in_order};
@@ -101,10 +104,15 @@ impl RowLocks {
         })
     }
 
-    pub fn direct(&self) -> Option<&DirectQuery> {
+    /// For EXPLAIN.
+    pub fn outline(&self) -> Outline<'_> {
         match &self.way {
-            Way::Direct(direct) => Some(direct),
-            Way::Traced(_) => None,
+            Way::Direct(direct) => Outline::Query(&self.analyzed, Some(direct)),
+            Way::Traced(traced) => Outline::Step(
+                Box::new(PlanNode::new("LockRows")),
+                Some(Part::Locks(address(self))),
+                vec![Outline::Query(&traced.query, None)],
+            ),
         }
     }
 
@@ -125,12 +133,14 @@ impl RowLocks {
                 rows.ok_or_else(|| Error::internal("a query that locks rows gave up"))
             }
             Way::Traced(traced) => {
+                let timer = ctx.timer();
                 let mut rows = traced.open(ctx, runtime, params, Some(txn)).await?;
                 let mut all = Vec::new();
                 while let Some(mut row) = rows.next(txn, runtime).await? {
                     row.truncate(traced.width);
                     all.push(row);
                 }
+                timer.end(Part::Locks(address(self)), all.len());
                 Ok(all)
             }
         }

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use types::{Datum, Result, Row, SqlType};
 
 pub struct RowValues {
-    query: RowQuery,
+    pub query: RowQuery,
     /// Positions of the columns that take the values.
     pub positions: Vec<usize>,
     casts: Vec<Option<Arc<CastUdf>>>,

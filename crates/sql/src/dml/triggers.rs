@@ -4,6 +4,8 @@ use crate::catalog::descriptor::{Column, Table, View};
 use crate::catalog::routines::{Enabled, Trigger};
 use crate::context::StatementContext;
 use crate::direct::Scalar;
+use crate::explain::TriggerTime;
+use crate::explain::profile::Timer;
 use crate::functions::triggers::BuiltInTrigger;
 use crate::query::routine_calls::without_rows;
 use crate::query::{CastContext, Planner};
@@ -138,8 +140,10 @@ impl PreparedTrigger {
         tables: &[Datum],
         ctx: &StatementContext,
     ) -> Result<Datum> {
+        let timer = ctx.timer();
+        let count = |_: &Datum| self.count(timer, 1, ctx);
         let callee = match &self.function {
-            Function::BuiltIn(own) => return own.fire(&self.trigger, &rows, ctx),
+            Function::BuiltIn(own) => return own.fire(&self.trigger, &rows, ctx).inspect(count),
             Function::Routine(callee) => callee,
         };
         let names = [&self.trigger.new_table, &self.trigger.old_table];
@@ -157,13 +161,16 @@ impl PreparedTrigger {
             Some(returned) => Ok(returned),
             None => ctx.call(callee, arguments.into_vec(), Some(firing)).await,
         }
+        .inspect(count)
     }
 
     /// What it returns for a row, if it has no WHEN and a trial tells. That needs no loan of the transaction.
     pub fn tried(&self, event: Event, rows: &TriggerRows, ctx: &StatementContext) -> Option<Datum> {
         match (&self.function, &self.when) {
             (Function::Routine(callee), None) => {
+                let timer = ctx.timer();
                 ctx.try_call(callee, rows, Some(&self.firing(event)))
+                    .inspect(|_| self.count(timer, 1, ctx))
             }
             _ => None,
         }
@@ -184,10 +191,26 @@ impl PreparedTrigger {
             series,
             ..self.firing(event)
         };
+        let timer = ctx.timer();
         match ctx.call(callee, Vec::new(), Some(firing)).await? {
-            Datum::Int4(done) => Ok(done as usize),
+            Datum::Int4(done) => {
+                self.count(timer, done as usize, ctx);
+                Ok(done as usize)
+            }
             _ => Err(Error::internal("a series of calls without its count")),
         }
+    }
+
+    fn count(&self, timer: Timer<'_>, calls: usize, ctx: &StatementContext) {
+        timer.end_trigger(self.trigger.oid, calls, || TriggerTime {
+            name: self.trigger.name.clone(),
+            relation: ctx
+                .catalog
+                .object(self.relation)
+                .map(|it| it.name.to_owned())
+                .unwrap_or_default(),
+            ..TriggerTime::default()
+        });
     }
 
     fn firing(&self, event: Event) -> Firing {

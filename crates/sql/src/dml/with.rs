@@ -13,7 +13,7 @@ use super::writer::Unfinished;
 use super::{DmlPlan, DmlResult, plan_part};
 use crate::catalog::descriptor::ObjectId;
 use crate::context::{StatementContext, StatementParts};
-use crate::explain::PlanNode;
+use crate::explain::outline::Outline;
 use crate::query::common_rows::CommonRows;
 use crate::query::planner::{AnalyzedQuery, Planner};
 use crate::query::returned::{ReturnedRows, Surrounding};
@@ -446,19 +446,25 @@ impl WithPlan {
         Ok(result.unfinished)
     }
 
-    /// Its parts that lock rows of one table.
-    pub fn direct_locks(&self) -> Vec<&crate::direct::DirectQuery> {
-        let locks = self.parts.iter().filter_map(|part| match part {
-            Part::Lock(query) => query.direct(),
-            Part::Change(_) => None,
-        });
-        locks.collect()
+    /// Whether there is more than the statement proper.
+    pub fn has_parts(&self) -> bool {
+        !self.parts.is_empty()
     }
 
-    /// For EXPLAIN.
-    pub fn explain(&self) -> PlanNode {
-        self.changes().fold(PlanNode::new("Query"), |plan, change| {
-            plan.over(change.explain())
-        })
+    /// For EXPLAIN. The statement proper comes last.
+    pub fn outline(&self) -> Outline<'_> {
+        let main = match &self.main {
+            Main::Query(query) => Outline::Query(query, None),
+            Main::Change(change) => change.outline(),
+            Main::Lock(query) => query.outline(),
+        };
+        let parts = self.parts.iter().map(|part| match part {
+            Part::Change(change) => change.outline(),
+            Part::Lock(query) => query.outline(),
+        });
+        match self.has_parts() {
+            true => Outline::in_turn(parts.chain([main]).collect()),
+            false => main,
+        }
     }
 }

@@ -23,16 +23,21 @@ pub struct Names {
     parameters: Vec<String>,
 }
 
-impl FromIterator<String> for Names {
-    fn from_iter<I: IntoIterator<Item = String>>(names: I) -> Names {
+impl Names {
+    /// Of a row that has no parameters in it.
+    pub fn of_columns(names: impl Iterator<Item = String>, parameters: &[Datum]) -> Names {
         Names {
-            places: names.into_iter().map(Some).collect(),
-            ..Names::default()
+            places: names.map(Some).collect(),
+            parameters: parameters.iter().map(literal).collect(),
+            tables: Vec::new(),
         }
     }
-}
 
-impl Names {
+    /// They are those of the next step's rows from now on.
+    pub fn replace(&mut self, names: Vec<String>) {
+        self.places = names.into_iter().map(Some).collect();
+    }
+
     /// Of a row that begins with so many parameters. A generic plan has no `values`.
     pub fn of_parameters(count: usize, values: &[Datum]) -> Names {
         let mut names = Names {

@@ -44,7 +44,11 @@ fn element(name: &str, value: &Value, depth: usize, text: &mut String) {
     let mut inner = String::new();
     match value {
         Value::Array(items) => {
-            let name = if name == "Plans" { "Plan" } else { "Item" };
+            let name = match name {
+                "Plans" => "Plan",
+                "Triggers" => "Trigger",
+                _ => "Item",
+            };
             for item in items {
                 element(name, item, depth + 1, &mut inner);
             }

@@ -81,6 +81,7 @@ pub(super) fn context() -> StatementContext {
         constraints: None,
         calls: None,
         queue: None,
+        profile: None,
     }
 }
 

@@ -1,85 +1,100 @@
-//! EXPLAIN ANALYZE of DataFusion's plans: the query runs, and each step is shown with what it has counted.
+//! EXPLAIN ANALYZE of DataFusion's plans: each step is shown with what it has counted.
 //!
 //! A step's time is what it has computed itself, summed over its partitions; that of a scan includes its waits for the store.
 //! Steps that only pass batches on count nothing.
 
-use super::apart::Apart;
-use super::common_rows::CommonRows;
-use super::errors::from_datafusion;
-use super::{AnalyzedQuery, Runtime};
+use super::AnalyzedQuery;
 use crate::context::StatementContext;
 use crate::cross_shard::SpreadExec;
-use crate::explain::{Measured, PlanNode};
-use datafusion::physical_plan::{ExecutionPlan, displayable, execute_stream};
-use futures::channel::oneshot;
-use futures::future::{Either, select};
-use futures::{StreamExt, TryStreamExt};
-use std::pin::pin;
+use crate::explain::Measured;
+use crate::explain::profile::{Part, Profile};
+use crate::response::RowChunk;
+use datafusion::physical_plan::{ExecutionPlan, displayable};
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use parking_lot::Mutex;
 use std::sync::Arc;
-use types::{Datum, Error, Result};
+use types::Result;
 
-impl Runtime {
-    /// Runs a query that calls no routine and drops its rows. `shown` gets its steps with their rows, and their times if `timing`.
-    pub(crate) async fn measure(
-        &self,
+/// The steps of one run. A plan holds memory and its statement's context, so only its text outlives the run.
+pub struct BatchSteps {
+    timing: bool,
+    state: Mutex<State>,
+}
+
+enum State {
+    /// The statement may end first, if it takes only some of the rows.
+    Running(Arc<dyn ExecutionPlan>),
+    Ended(Vec<String>),
+}
+
+/// Lives as long as the run.
+pub(super) struct Watch(Arc<BatchSteps>);
+
+impl BatchSteps {
+    /// `None` without EXPLAIN ANALYZE.
+    pub(super) fn watch(
         query: &AnalyzedQuery,
-        params: &[Datum],
-        context: &StatementContext,
-        timing: bool,
-        shown: &mut PlanNode,
-    ) -> Result<()> {
-        context.effects.note_batches();
-        let began_nanos = context.env.clock.monotonic_nanos();
-        let own = StatementContext {
-            calls: None,
-            ..context.clone()
-        };
-        let subplans = query.by_rows(params, &own, self).explain_subplans(true);
-        let (rest, inputs) = subplans.await?;
-        let rest = rest.unwrap_or_else(|| query.clone());
-        let (runtime, params) = (self.clone(), params.to_vec());
-        let (sender, outcome) = oneshot::channel();
-        let mut run = Apart::start(own, query.has_effects, move |context, _| async move {
-            let measured = runtime.run_measured(&rest, &params, context, timing);
-            let _ = sender.send(measured.await?);
-            Ok(())
+        plan: &Arc<dyn ExecutionPlan>,
+        ctx: &StatementContext,
+    ) -> Option<Watch> {
+        let profile = ctx.profile.as_ref()?;
+        let steps = Arc::new(BatchSteps {
+            timing: profile.timing,
+            state: Mutex::new(State::Running(Arc::clone(plan))),
         });
-        match select(run.next(), pin!(context.cancel.canceled())).await {
-            Either::Left((failure, _)) => drop(failure.transpose()?),
-            Either::Right(_) => return Err(context.cancel.error()),
-        }
-        let lost = |_| Error::internal("a plan was not measured");
-        let (notes, rows) = outcome.await.map_err(lost)?;
-        (shown.notes, shown.inputs) = (notes, inputs);
-        shown.measured = Some(Measured {
-            loops: 1,
-            rows,
-            nanos: context.env.clock.monotonic_nanos() - began_nanos,
-        });
-        Ok(())
+        profile.note_query(query, |it| it.batch_steps = Some(Arc::clone(&steps)));
+        Some(Watch(steps))
     }
 
-    /// The plan, a step a line, and the number of its rows.
-    async fn run_measured(
-        &self,
-        query: &AnalyzedQuery,
-        params: &[Datum],
-        context: StatementContext,
-        timing: bool,
-    ) -> Result<(Vec<String>, u64)> {
-        let common_rows = Arc::<CommonRows>::default();
-        let state = self.query_state(&Arc::new(context), query, params, &common_rows);
-        let plan = self.physical_plan(query, params, &state).await?;
-        let mut batches =
-            execute_stream(plan.clone(), state.task_ctx()).map_err(from_datafusion)?;
-        let (mut lines, mut rows) = (Vec::new(), 0);
-        while let Some(batch) = batches.try_next().await.map_err(from_datafusion)? {
-            rows += batch.num_rows() as u64;
+    /// A step a line.
+    pub fn lines(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        match &*self.state.lock() {
+            State::Running(plan) => describe(plan.as_ref(), 0, self.timing, &mut lines),
+            State::Ended(known) => lines.clone_from(known),
         }
-        drop(batches);
-        describe(plan.as_ref(), 0, timing, &mut lines);
-        Ok((lines, rows))
+        lines
     }
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        let lines = self.0.lines();
+        *self.0.state.lock() = State::Ended(lines);
+    }
+}
+
+/// Counts the rows that are taken of a query, and the time that they are waited for.
+pub(super) fn counted(
+    chunks: BoxStream<'static, Result<RowChunk>>,
+    part: Part,
+    profile: Arc<Profile>,
+) -> BoxStream<'static, Result<RowChunk>> {
+    let state = (chunks, profile, true);
+    let counted =
+        futures::stream::unfold(state, move |(mut chunks, profile, is_first)| async move {
+            let timer = profile.timer();
+            let chunk = chunks.next().await;
+            let rows = match &chunk {
+                Some(Ok(RowChunk::Rows(rows))) => rows.len(),
+                Some(Ok(RowChunk::Batch(batch))) => batch.num_rows(),
+                Some(Err(_)) | None => 0,
+            };
+            let nanos = timer.nanos();
+            let startup_nanos = if is_first { nanos } else { 0 };
+            profile.add(
+                part,
+                Measured {
+                    loops: 0,
+                    rows: rows as u64,
+                    nanos,
+                    startup_nanos,
+                },
+            );
+            Some((chunk?, (chunks, profile, is_first && rows == 0)))
+        });
+    counted.fuse().boxed()
 }
 
 fn describe(step: &dyn ExecutionPlan, depth: usize, timing: bool, lines: &mut Vec<String>) {

@@ -94,7 +94,7 @@ mod locking;
 pub(crate) mod locking_calls;
 pub(crate) mod made_ranges;
 pub(crate) mod maybe_null;
-mod measured;
+pub(crate) mod measured;
 pub(crate) mod memory;
 pub(crate) mod missing;
 mod modifiers;

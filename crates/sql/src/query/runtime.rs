@@ -10,6 +10,7 @@ use super::columns::ColumnCache;
 use super::common_rows::CommonRows;
 use super::errors::from_datafusion;
 use super::in_order;
+use super::measured::{BatchSteps, counted};
 use super::memory::{KeptRows, LargeValues};
 use super::planner::AnalyzedQuery;
 use super::pool::QueryMemory;
@@ -17,6 +18,7 @@ use super::session_pool::SessionMemory;
 use super::statement::Statement;
 use crate::arrow_bridge::scalar_value;
 use crate::context::StatementContext;
+use crate::explain::profile::{Part, Profile};
 use crate::monitor::databases::Spills;
 use crate::response::{RowChunk, RowSet, RowSource};
 use datafusion::common::ParamValues;
@@ -248,6 +250,8 @@ impl Runtime {
             return Err(Error::unsupported("FOR UPDATE in this kind of query"));
         }
         context.effects.note_batches();
+        let profile = context.profile.clone();
+        let timer = profile.as_deref().map(Profile::timer);
         let parts = context.parts.as_ref();
         let common_rows = parts
             .and_then(|parts| parts.common_rows())
@@ -293,9 +297,15 @@ impl Runtime {
                 let empty = matches!(chunk, Ok(RowChunk::Rows(rows)) if rows.is_empty());
                 futures::future::ready(!empty)
             });
+        let mut rows = rows.boxed();
+        if let Some((timer, profile)) = timer.zip(profile.clone()) {
+            let part = Part::Batches(query.address());
+            timer.end(part, 0);
+            rows = counted(rows, part, profile);
+        }
         Ok(RowSet {
             columns: query.columns.clone(),
-            rows: RowSource::Stream(rows.boxed()),
+            rows: RowSource::Stream(rows),
         })
     }
 
@@ -327,6 +337,7 @@ impl Runtime {
             crate::monitor::written_beginning(&plan.indent(false))
         };
         context.effects.note_batch_plan(address, &shown);
+        let _watch = BatchSteps::watch(query, &plan, &context);
         let _spills = Spills::OfPlan(Arc::clone(&context.session), Arc::clone(&plan));
         let mut batches = execute_stream(plan, state.task_ctx()).map_err(from_datafusion)?;
         rows.give(RowChunk::Rows(Vec::new())).await?;

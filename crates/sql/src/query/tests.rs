@@ -194,6 +194,7 @@ impl World {
             constraints: None,
             calls: None,
             queue: None,
+            profile: None,
         }
     }
 

@@ -13,6 +13,7 @@ use super::subplans::Subplans;
 use super::tables::Tables;
 use crate::context::StatementContext;
 use crate::direct::scalar::is_large;
+use crate::explain::profile::Part;
 use crate::query::{AnalyzedQuery, Runtime, virtual_table};
 use crate::response::RowSource;
 use crate::routines::replay::{self, Wanted};
@@ -117,7 +118,6 @@ pub struct Request<'a> {
 pub(super) enum Purpose {
     Run,
     Explain,
-    Measure,
 }
 
 /// What has come of a request.
@@ -169,7 +169,14 @@ impl<'a> Request<'a> {
 
     /// Runs it, if the row executor is the one for it.
     pub async fn run(self) -> Result<Outcome> {
-        Ok(match self.query.row_plans.decide(self).await? {
+        let mut verdict = self.query.row_plans.decide(self).await?;
+        if let Some(profile) = &self.ctx.profile {
+            let choice = super::Choice::of(&mut verdict);
+            profile.note_query(self.query, |it| {
+                it.choice = Some(choice.after(it.choice.take()))
+            });
+        }
+        Ok(match verdict {
             Verdict::Ran(_, answer) => Outcome::Rows(match answer.spool {
                 Some(spool) => spool.into_source(),
                 None => RowSource::counted(answer.rows, answer.memory),
@@ -188,21 +195,18 @@ impl<'a> Request<'a> {
         let is_lent = || queue.is_none_or(|it| !it.lent.lock().has_ended());
         plan.stages.is_some()
             && self.rows == usize::MAX
-            && self.purpose != Purpose::Measure
             && !self.query.takes_turns
             && !is_subplan
             && (of.tables().common.is_empty() || parts.is_none_or(|it| it.common_rows().is_none()))
             && (!plan.calls_routines || is_lent())
     }
 
-    /// For EXPLAIN: it runs only under `analyze`, and then counts for each node.
-    pub(super) fn explained(self, analyze: bool) -> Self {
-        let purpose = if analyze {
-            Purpose::Measure
-        } else {
-            Purpose::Explain
-        };
-        Request { purpose, ..self }
+    /// For EXPLAIN: it is planned, and does not run.
+    pub(super) fn explained(self) -> Self {
+        Request {
+            purpose: Purpose::Explain,
+            ..self
+        }
     }
 }
 
@@ -263,7 +267,7 @@ impl RowPlans {
     pub(crate) fn kept_plan(&self) -> Option<crate::explain::PlanNode> {
         let (kept, catalogs) = (self.kept.read().clone()?, &self.tables().catalogs);
         Some(super::with_stack(|| {
-            super::explain::tree(&kept.plan, catalogs, &[], None)
+            super::explain::tree(&kept.plan, catalogs, &[], &[])
         }))
     }
 
@@ -306,7 +310,7 @@ impl RowPlans {
         for table in &self.tables().catalogs {
             catalogs.push(Box::pin(virtual_table::source(table, ctx, runtime.columns())).await?);
         }
-        let mut is_second = false;
+        let (mut is_second, mut exceeded) = (false, None);
         // Each turn but the last makes a catalog current, or is the first to take too long.
         loop {
             let given = Given {
@@ -314,7 +318,6 @@ impl RowPlans {
                 params,
                 catalogs: &catalogs,
                 rows: request.rows,
-                is_measured: request.purpose == Purpose::Measure,
             };
             let kept = match known
                 .take()
@@ -351,6 +354,11 @@ impl RowPlans {
                     most.min(SHORT_WORK.max(WRONG_BY * f64::from(kept.expected.load(Relaxed))))
                 }
             };
+            // The same plan would run into the same limit again.
+            let attempt = Some([kept.plan.work, limit].map(f64::to_bits));
+            if attempt == exceeded && !kept.plan.acts {
+                break;
+            }
             match kept.run(&given, &mut reads, limit, may_stage).await {
                 Ok(answer) => {
                     if self.misses.load(Relaxed) > 0 {
@@ -359,7 +367,7 @@ impl RowPlans {
                     return Ok(Verdict::Ran(kept, answer));
                 }
                 Err(Stop::Failed(error)) => return Err(error),
-                Err(Stop::TooMuchWork) if !is_second => is_second = true,
+                Err(Stop::TooMuchWork) if !is_second => (is_second, exceeded) = (true, attempt),
                 Err(Stop::Outdated(number)) => {
                     let table = &self.tables().catalogs[number];
                     let current = virtual_table::current(table, ctx, runtime.columns());
@@ -399,7 +407,7 @@ impl RowPlans {
             runtime,
             ..
         } = *request;
-        let types = &query.parameter_types;
+        let (types, timer) = (&query.parameter_types, ctx.timer());
         let version = runtime.statistics.version();
         let statistics = runtime
             .statistics
@@ -440,6 +448,7 @@ impl RowPlans {
             version: version.into(),
         });
         *self.kept.write() = Some(Arc::clone(&kept));
+        timer.end(Part::Planning, 0);
         Ok(kept)
     }
 

@@ -2,117 +2,139 @@
 
 mod details;
 
-use super::choice::{Request, Verdict};
+use super::choice::{Kept, Request, Verdict};
 use super::plan::{Node, Operator, Scan, Source, Step};
 use super::planner::Plan;
-use super::run::Answer;
 use crate::explain::expressions::Names;
-use crate::explain::{Estimated, PlanNode};
+use crate::explain::{Estimated, Measured, PlanNode};
 use crate::pg_catalog::VirtualTable;
+use crate::query::AnalyzedQuery;
 use std::sync::Arc;
 use types::{Datum, Result};
 
-/// Who runs a query.
-pub enum Choice {
-    Rows {
-        plan: Box<PlanNode>,
-        costs: Costs,
-        /// How often it has waited for other nodes, if it ran.
-        exchanges: usize,
-    },
+/// Which executor runs a query, and what the row executor has counted if it ran.
+pub struct Choice {
+    reason: Reason,
+    /// By node.
+    measured: Vec<Measured>,
+    /// How often it has waited for other nodes.
+    pub exchanges: usize,
+}
+
+enum Reason {
+    FewRows(Arc<Kept>),
     /// DataFusion is expected to be quicker.
-    Costly { rows: f64, costs: Costs },
+    ManyRows(Arc<Kept>),
     /// Its plans have gone wrong.
     GivenUp,
     /// Completes "the query has …".
     Refused(&'static str),
 }
 
-/// The estimates of both executors.
-pub struct Costs {
-    rows: f64,
-    batches: f64,
-}
-
 impl Choice {
-    pub fn reason(&self, with_costs: bool) -> String {
-        match self {
-            Choice::Rows { costs, .. } if costs.batches.is_infinite() => {
-                "DataFusion would plan a subquery for each row".into()
-            }
-            Choice::Rows { costs, .. } | Choice::Costly { costs, .. } if with_costs => {
-                format!(
-                    "estimated cost {:.0} by rows, {:.0} in DataFusion",
-                    costs.rows, costs.batches
-                )
-            }
-            Choice::Rows { .. } => "few rows".into(),
-            Choice::Costly { .. } => "many rows".into(),
-            Choice::GivenUp => "the row executor met more rows than estimated".into(),
-            Choice::Refused(what) => format!("the query has {what}"),
+    /// Takes the counts out of it.
+    pub(super) fn of(verdict: &mut Verdict) -> Choice {
+        let (measured, exchanges) = match verdict {
+            Verdict::Ran(_, answer) => (std::mem::take(&mut answer.measured), answer.exchanges),
+            _ => (Vec::new(), 0),
+        };
+        let reason = match verdict {
+            Verdict::Ran(kept, _) | Verdict::Chosen(kept) => Reason::FewRows(Arc::clone(kept)),
+            Verdict::Costly(kept) => Reason::ManyRows(Arc::clone(kept)),
+            Verdict::GivenUp => Reason::GivenUp,
+            Verdict::Refused(what) => Reason::Refused(what),
+        };
+        Choice {
+            reason,
+            measured,
+            exchanges,
         }
     }
 
-    /// Of the whole query, on the executor that is chosen.
-    pub fn estimated(&self) -> Option<Estimated> {
-        match self {
-            Choice::Rows { plan, .. } => plan.estimated,
-            Choice::Costly { rows, costs } => Some(Estimated {
-                startup_cost: 0.0,
-                total_cost: costs.batches,
-                rows: *rows,
-            }),
-            Choice::GivenUp | Choice::Refused(_) => None,
+    /// With the counts of the query's earlier runs in its statement, if those had the same plan.
+    pub(super) fn after(mut self, earlier: Option<Choice>) -> Choice {
+        if let Some(earlier) = earlier
+            && let (Reason::FewRows(own), Reason::FewRows(other)) = (&self.reason, &earlier.reason)
+            && Arc::ptr_eq(own, other)
+        {
+            for (own, other) in self.measured.iter_mut().zip(earlier.measured) {
+                *own += other;
+            }
+            self.exchanges += earlier.exchanges;
         }
+        self
+    }
+
+    /// Whether the direct executor is asked next.
+    pub fn is_refused(&self) -> bool {
+        match &self.reason {
+            Reason::ManyRows(kept) => kept.plan.acts,
+            other => matches!(other, Reason::Refused(_)),
+        }
+    }
+
+    pub fn reason(&self, with_costs: bool) -> String {
+        match &self.reason {
+            Reason::FewRows(kept) if kept.plan.batch_work.is_infinite() => {
+                "DataFusion would plan a subquery for each row".into()
+            }
+            Reason::FewRows(kept) | Reason::ManyRows(kept) if with_costs => {
+                let [rows, batches] =
+                    [kept.plan.work, kept.plan.batch_work].map(|it| it.round() as u64);
+                format!("estimated cost {rows} by rows, {batches} in DataFusion")
+            }
+            Reason::FewRows(_) => "few rows".into(),
+            Reason::ManyRows(_) => "many rows".into(),
+            Reason::GivenUp => "the row executor met more rows than estimated".into(),
+            Reason::Refused(what) => format!("the query has {what}"),
+        }
+    }
+
+    /// Of the whole query in DataFusion.
+    pub fn estimated(&self) -> Option<Estimated> {
+        let (Reason::FewRows(kept) | Reason::ManyRows(kept)) = &self.reason else {
+            return None;
+        };
+        Some(Estimated {
+            startup_cost: 0.0,
+            total_cost: kept.plan.batch_work,
+            rows: kept.plan.output.node.estimate.rows,
+        })
+    }
+
+    /// `None`: the query is not for the row executor.
+    pub fn plan(&self, query: &AnalyzedQuery, params: &[Datum]) -> Option<PlanNode> {
+        let Reason::FewRows(kept) = &self.reason else {
+            return None;
+        };
+        Some(tree(
+            &kept.plan,
+            &query.row_plans.tables().catalogs,
+            params,
+            &self.measured,
+        ))
     }
 }
 
 impl Request<'_> {
-    /// `analyze`: the query runs, if it is for this executor.
-    pub async fn explain(self, analyze: bool) -> Result<Choice> {
-        let verdict = self.query.row_plans.decide(self.explained(analyze));
-        Ok(self.choice(verdict.await?))
-    }
-
-    /// Plans the query unless its plan is kept. `None`: it is for this executor.
-    pub async fn other_choice(self) -> Result<Option<Choice>> {
-        let verdict = self.query.row_plans.decide(self.explained(false)).await?;
-        Ok((!matches!(verdict, Verdict::Chosen(_))).then(|| self.choice(verdict)))
-    }
-
-    fn choice(self, verdict: Verdict) -> Choice {
-        let plans = &self.query.row_plans;
-        let costs = |plan: &Plan| Costs {
-            rows: plan.work,
-            batches: plan.batch_work,
-        };
-        let chosen = |plan: &Plan, answer: Option<&Answer>| Choice::Rows {
-            plan: Box::new(tree(plan, &plans.tables().catalogs, self.params, answer)),
-            costs: costs(plan),
-            exchanges: answer.map_or(0, |it| it.exchanges),
-        };
-        match verdict {
-            Verdict::Ran(kept, answer) => chosen(&kept.plan, Some(&answer)),
-            Verdict::Chosen(kept) => chosen(&kept.plan, None),
-            Verdict::Costly(kept) => Choice::Costly {
-                rows: kept.plan.output.node.estimate.rows,
-                costs: costs(&kept.plan),
-            },
-            Verdict::GivenUp => Choice::GivenUp,
-            Verdict::Refused(what) => Choice::Refused(what),
-        }
+    /// Plans the query unless its plan is kept.
+    pub async fn explain(self) -> Result<Choice> {
+        Ok(Choice::of(
+            &mut self.query.row_plans.decide(self.explained()).await?,
+        ))
     }
 }
 
+/// `measured`: by node; empty unless it has run.
 pub(super) fn tree(
     plan: &Plan,
     catalogs: &[Arc<VirtualTable>],
     params: &[Datum],
-    answer: Option<&Answer>,
+    measured: &[Measured],
 ) -> PlanNode {
     Tree {
         catalogs,
-        answer,
+        measured,
         shown: Vec::new(),
         names: Names::of_parameters(plan.parameters, params),
     }
@@ -140,7 +162,7 @@ fn with_alias(mut shown: PlanNode, scan: &Scan) -> PlanNode {
 
 struct Tree<'a> {
     catalogs: &'a [Arc<VirtualTable>],
-    answer: Option<&'a Answer>,
+    measured: &'a [Measured],
     /// WITH queries are shown once.
     shown: Vec<usize>,
     /// Of the slots.
@@ -153,6 +175,11 @@ impl Tree<'_> {
         let inputs: Vec<&Node> = match &node.operator {
             Operator::Step(step, input) if step.is_hidden() => {
                 let mut shown = self.node(input);
+                if let Some((below, own)) = shown.measured.as_mut().zip(self.measured.get(node.id))
+                {
+                    // The calls of a stage.
+                    below.nanos = below.nanos.max(own.nanos);
+                }
                 self.describe(node, &mut shown);
                 return shown;
             }
@@ -175,7 +202,7 @@ impl Tree<'_> {
                 total_cost: estimate.total(),
                 rows: estimate.rows,
             }),
-            measured: self.answer.map(|answer| answer.measured[node.id]),
+            measured: self.measured.get(node.id).copied(),
             inputs: inputs.into_iter().filter_map(|it| self.input(it)).collect(),
             ..self.named(node)
         };

@@ -37,6 +37,7 @@ mod value;
 
 pub use choice::{Executor, Outcome, Request, RowPlans};
 pub use explain::Choice;
+pub(crate) use optimize::direct::estimate_scan;
 pub(crate) use run::{HashIndex, hash_of, positive, tile};
 
 /// Stack that the deepest plan needs, and how much is added when less is left, in bytes.

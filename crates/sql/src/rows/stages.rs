@@ -25,6 +25,7 @@ use super::plan::{Node, Operator, Source, Step};
 use super::value::{Slot, Subquery, Value};
 use crate::catalog::routines::Language;
 use crate::direct::Scalar;
+use crate::explain::Measured;
 use crate::functions::{ScalarFunction, Volatility};
 use crate::routines::Evaluation;
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,6 +48,9 @@ pub struct Stage {
     pub given: Vec<Slot>,
     /// So many of `given`, the first ones, may differ among the rows that sets make of one row.
     pub varying: usize,
+    /// The nodes that it stands for: each with the number of steps that a row has passed when the node gives it, and in a
+    /// LATERAL query also with the number before that.
+    nodes: Vec<(usize, usize, Option<usize>)>,
 }
 
 /// Whether it is a volatile function that only a stage can call.
@@ -233,6 +237,30 @@ impl Search {
 }
 
 impl Stage {
+    /// Sets the counts of its nodes. `steps`: the rows that each has given, and its own time.
+    pub fn measure(&self, input_rows: usize, steps: &[Measured], nodes: &mut [Measured]) {
+        let mut below = &self.input;
+        while let Operator::Step(step, input) = &below.operator
+            && step.is_hidden()
+            && nodes[below.id].loops == 0
+        {
+            below = input;
+        }
+        let mut nanos = nodes[below.id].nanos;
+        let mut passed = vec![Measured::once(input_rows, nanos)];
+        for step in steps {
+            nanos += step.nanos;
+            passed.push(Measured::once(step.rows as usize, nanos));
+        }
+        for (id, done, before) in &self.nodes {
+            nodes[*id] = passed[*done];
+            if let Some(outer) = before.map(|it| passed[it]) {
+                nodes[*id].loops = outer.rows;
+                nodes[*id].nanos -= outer.nanos;
+            }
+        }
+    }
+
     fn ending_at(last: &Node) -> Option<Stage> {
         let (mut steps, mut node, mut lowest) = (Vec::new(), last, None);
         while let Some((own, input)) = link(node) {
@@ -259,6 +287,7 @@ impl Stage {
         let mut given = handed_on(last);
         given.sort_by_key(|it| !of_sets.contains(it));
         Some(Stage {
+            nodes: nodes_of(last, count),
             steps,
             input: input.clone(),
             taken,
@@ -266,6 +295,28 @@ impl Stage {
             given,
         })
     }
+}
+
+/// See [`Stage::nodes`].
+fn nodes_of(mut node: &Node, mut steps: usize) -> Vec<(usize, usize, Option<usize>)> {
+    let mut nodes = Vec::new();
+    while steps > 0
+        && let Some((own, input)) = link(node)
+    {
+        let before = steps - own.len();
+        nodes.push((node.id, steps, None));
+        if let Operator::Loop { inner, .. } = &node.operator {
+            let mut inner = &**inner;
+            for done in (before..=steps).rev() {
+                nodes.push((inner.id, done, Some(before)));
+                if let Operator::Step(_, below) = &inner.operator {
+                    inner = below;
+                }
+            }
+        }
+        (node, steps) = (input, before);
+    }
+    nodes
 }
 
 /// The steps of a node that a stage can have, the last one first, and their input. A LATERAL query without tables is such a node.

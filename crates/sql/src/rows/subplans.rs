@@ -47,15 +47,16 @@ struct Replacement<'a> {
 impl Request<'_> {
     /// The query for this execution in DataFusion. `None`: the row executor has run nothing of it.
     pub async fn run_subplans(self) -> Result<Option<AnalyzedQuery>> {
-        Ok(self.replace_subplans().await?.0)
+        let (rest, plans) = self.replace_subplans().await?;
+        if let Some(profile) = &self.ctx.profile {
+            profile.note_query(self.query, |it| it.subplans = plans);
+        }
+        Ok(rest)
     }
 
-    /// The same for EXPLAIN, with the subplans. They run only under `analyze`; else they have no rows.
-    pub async fn explain_subplans(
-        self,
-        analyze: bool,
-    ) -> Result<(Option<AnalyzedQuery>, Vec<PlanNode>)> {
-        self.explained(analyze).replace_subplans().await
+    /// The same for EXPLAIN, with the subplans. They do not run, and have no rows.
+    pub async fn explain_subplans(self) -> Result<(Option<AnalyzedQuery>, Vec<PlanNode>)> {
+        self.explained().replace_subplans().await
     }
 
     async fn replace_subplans(self) -> Result<(Option<AnalyzedQuery>, Vec<PlanNode>)> {
@@ -141,12 +142,12 @@ impl Replacement<'_> {
         };
         self.replaced += 1;
         let name = format!("Subplan {}", self.replaced);
-        if self.request.purpose != Purpose::Run {
+        if self.request.purpose == Purpose::Explain || self.request.ctx.profile.is_some() {
             let mut plan = super::explain::tree(
                 &kept.plan,
                 &input.tables().catalogs,
                 self.request.params,
-                answer.as_ref(),
+                answer.as_ref().map_or(&[][..], |it| &it.measured[..]),
             );
             plan.label = format!("{name}: {}", plan.label);
             self.plans.push(plan);

@@ -485,7 +485,7 @@ impl Session {
     }
 
     async fn run_copied_query(&mut self, prepared: Arc<Prepared>) -> Result<RowSet> {
-        match Box::pin(self.run_query(prepared, &[])).await? {
+        match Box::pin(self.run_query(prepared, &[], None)).await? {
             Response::Rows { set, .. } => Ok(set),
             _ => Err(Error::internal("a query gave no rows")),
         }

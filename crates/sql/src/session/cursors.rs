@@ -41,7 +41,7 @@ impl Session {
         prepared.check_populated()?;
         let rows = match self.traced(query, &prepared, hold, params).await? {
             Some(rows) => rows,
-            None => match Box::pin(self.run_query(prepared, params)).await? {
+            None => match Box::pin(self.run_query(prepared, params, None)).await? {
                 Response::Rows { set, .. } => Source::new(set),
                 _ => return Err(Error::internal("a query gave no rows")),
             },

@@ -3,13 +3,11 @@
 use super::Session;
 use super::prepared::{Plan, Prepared};
 use super::utility::{rows, text_column, text_columns};
-use crate::direct::DirectQuery;
-use crate::direct::rivals::Wanted;
-use crate::explain::{Explanation, Measured, PlanNode, Times};
+use crate::explain::outline::{Explainer, Outline};
+use crate::explain::profile::{Counts, Part, Profile};
+use crate::explain::{Explanation, Measured, Times};
 use crate::query::{AnalyzedQuery, is_null_extended};
 use crate::response::{Response, ResultColumn, RowsTag};
-use crate::rows::Choice;
-use datafusion::physical_plan::displayable;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use syntax::{ExplainFormat, ExplainOptions, Statement};
@@ -37,6 +35,26 @@ impl Prepared {
     }
 }
 
+impl Plan {
+    pub(super) fn outline(&self) -> Result<Outline<'_>> {
+        match self {
+            Plan::Query { analyzed, direct } => Ok(Outline::Query(analyzed, direct.as_ref())),
+            Plan::Change(change) => Ok(change.outline()),
+            Plan::With(with) => Ok(with.outline()),
+            Plan::Call(_) | Plan::Other => Err(Error::unsupported("EXPLAIN of this statement")),
+        }
+    }
+}
+
+/// What has come of running a statement.
+struct Ran {
+    counts: Counts,
+    whole: Measured,
+    /// Of a statement that returns no rows.
+    tag: Option<String>,
+    times: Times,
+}
+
 impl Session {
     pub(super) async fn run_explain(
         &mut self,
@@ -60,43 +78,32 @@ impl Session {
                 Datum::Null,
             ),
         }
-        let makes_table = matches!(statement, Statement::CreateTableAs { .. });
-        let mut measured = None;
-        if options.analyze && !makes_table {
-            measured =
-                Box::pin(self.measure_nodes(&prepared, &params, options, began_nanos)).await?;
-        }
-        let mut explanation = match measured {
-            Some(measured) => measured,
-            None => Box::pin(self.planned(&prepared, &params, options)).await?,
+        let explanation = if options.analyze {
+            let profile = Profile::new(Arc::clone(&self.instance.env.clock), options.timing);
+            let mut whole = Arc::clone(&prepared);
+            if let Statement::CreateTableAs { .. } = statement {
+                let mut plan = self.plan("".into(), statement.clone(), explain.declared_types())?;
+                plan.profile = Some(Arc::clone(&profile));
+                whole = Arc::new(plan);
+            } else if matches!(prepared.plan, Plan::Call(_) | Plan::Other) {
+                return Err(Error::unsupported("EXPLAIN of this statement"));
+            }
+            let mut ran = self
+                .run_profiled(whole, &params, &profile, began_nanos)
+                .await?;
+            let (prepared, params) = ran.counts.statement.take().unwrap_or((prepared, params));
+            let mut explanation = self
+                .explanation(&prepared, &params, options, Some(ran.counts))
+                .await?;
+            explanation.plan.measured.get_or_insert(ran.whole);
+            explanation.facts.extend(ran.tag.map(|it| ("Result", it)));
+            explanation.times = Some(ran.times);
+            explanation
+        } else {
+            self.ensure_active();
+            self.begin_in(ReadScope::Spans(prepared.spans())).await?;
+            self.explanation(&prepared, &params, options, None).await?
         };
-        let own = prepared.parameter_types.len().min(params.len());
-        let results = prepared.columns.clone().unwrap_or_default();
-        if options.analyze && explanation.times.is_none() {
-            let whole = match makes_table {
-                true => {
-                    Arc::new(self.plan("".into(), statement.clone(), explain.declared_types())?)
-                }
-                false => prepared,
-            };
-            Box::pin(self.measure_whole(whole, &params, began_nanos, &mut explanation)).await?;
-        } else if let (Some(analyzed), true, ExplainFormat::Json) = (
-            main_query(&prepared.plan),
-            options.verbose && !options.analyze,
-            options.format,
-        ) {
-            let columns = analyzed.columns.iter().enumerate();
-            let columns =
-                columns.map(|(at, it)| (it.name.clone(), is_null_extended(&analyzed.plan, at)));
-            explanation.plan = explanation.plan.with_output(columns);
-        }
-        if options.verbose && explanation.plan.output.is_empty() {
-            explanation.plan.output = results.iter().map(|it| it.name.clone()).collect();
-        }
-        let types = results.iter().map(|it| &it.sql_type);
-        explanation.plan.set_width(types);
-        let ctx = self.context_without_rows();
-        explanation.plan.name_leaves(&params[..own], &ctx);
         let values = match options.format {
             ExplainFormat::Json => vec![Datum::Json(explanation.json(options).into())],
             ExplainFormat::Yaml => vec![Datum::Text(explanation.yaml(options).into())],
@@ -111,14 +118,11 @@ impl Session {
         Ok(rows(columns(options), values, RowsTag::Fixed("EXPLAIN")))
     }
 
-    /// EXPLAIN ANALYZE of the plan that a query shares with others of its shape, if the query alone would run with that.
-    /// `text` is normalised, and the query begins at `from`.
+    /// EXPLAIN ANALYZE of the plan that a statement shares with others of its shape, if the statement alone would run with that.
+    /// `text` is normalised, and the statement begins at `from`.
     pub(super) fn explain_of_kept(&mut self, text: &str, from: usize) -> Option<Arc<Prepared>> {
         let query = self.kept_plan(&text[from..])?;
-        if !query.is_small.load(Relaxed)
-            || counted_query(&query).is_none()
-            || !self.is_current(&query)
-        {
+        if !(query.is_direct() || query.is_small.load(Relaxed)) || !self.is_current(&query) {
             return None;
         }
         let key = format!("{text}\0");
@@ -132,7 +136,7 @@ impl Session {
         }
         let statement = Statement::parse(text).ok().filter(|it| match it {
             Statement::Explain { options, statement } => {
-                options.analyze && !options.generic && matches!(**statement, Statement::Query(_))
+                options.analyze && !options.generic && super::run::is_planned(statement)
             }
             _ => false,
         })?;
@@ -171,209 +175,95 @@ impl Session {
         Ok(plan)
     }
 
-    async fn planned(
+    /// Runs a statement and drops its rows. `began_nanos`: when its planning began.
+    async fn run_profiled(
+        &mut self,
+        prepared: Arc<Prepared>,
+        params: &[Datum],
+        profile: &Arc<Profile>,
+        began_nanos: u64,
+    ) -> Result<Ran> {
+        let planning_nanos = self.instance.env.clock.monotonic_nanos() - began_nanos;
+        let timer = profile.timer();
+        let response = match &prepared.plan {
+            Plan::Query { .. } => Box::pin(self.run_query(prepared, params, Some(profile))).await,
+            Plan::Change(_) | Plan::With(_) => {
+                Box::pin(self.run_change(prepared, params, Some(profile))).await
+            }
+            Plan::Call(_) | Plan::Other => self.dispatch(prepared, params).await,
+        };
+        let (rows, tag) = match response? {
+            Response::Rows { set, .. } => (set.count().await?, None),
+            Response::Complete(tag) => (0, Some(tag)),
+            _ => (0, None),
+        };
+        let (nanos, counts) = (timer.nanos(), profile.finish());
+        // The queries of a change are planned within the time of its node.
+        let is_query =
+            matches!(&counts.statement, Some((it, _)) if matches!(it.plan, Plan::Query { .. }));
+        let in_batches = counts.queries.values().any(|it| !it.subplans.is_empty());
+        let late_nanos = if is_query && !in_batches {
+            counts.of(Part::Planning).nanos
+        } else {
+            0
+        };
+        Ok(Ran {
+            counts,
+            whole: Measured::once(rows, nanos),
+            tag,
+            times: Times {
+                planning_nanos: planning_nanos + late_nanos,
+                execution_nanos: nanos.saturating_sub(late_nanos),
+            },
+        })
+    }
+
+    /// The statement has its snapshot. `counts`: if it has run.
+    async fn explanation(
         &mut self,
         prepared: &Prepared,
         params: &[Datum],
         options: ExplainOptions,
+        counts: Option<Counts>,
     ) -> Result<Explanation> {
-        self.ensure_active();
-        self.begin_in(ReadScope::Spans(prepared.spans())).await?;
-        let (plan, executor) = match &prepared.plan {
-            Plan::Query { analyzed, direct } => {
-                self.query_plan(analyzed, direct.as_ref(), params, options)
-                    .await?
-            }
-            Plan::Change(change) => match change.query() {
-                Some(query) => {
-                    let (input, executor) = self.query_plan(query, None, params, options).await?;
-                    (
-                        PlanNode {
-                            inputs: vec![input],
-                            ..change.explain()
-                        },
-                        executor,
-                    )
-                }
-                None => {
-                    let mut plan = change.explain();
-                    if let Some(path) = change.path() {
-                        let ctx = self.statement_context(false)?;
-                        plan.inputs = vec![
-                            path.cheapest(Wanted::default(), params, &ctx)
-                                .await
-                                .explain(),
-                        ];
-                    }
-                    (plan, None)
-                }
-            },
-            Plan::With(with) => {
-                let mut plan = with.explain();
-                for (place, locking) in with.direct_locks().into_iter().enumerate() {
-                    let ctx = self.statement_context(false)?;
-                    plan.inputs
-                        .insert(place, locking.explain_for(params, &ctx).await?);
-                }
-                (plan, None)
-            }
-            Plan::Call(_) | Plan::Other => {
-                return Err(Error::unsupported("EXPLAIN of this statement"));
-            }
+        let ctx = self.statement_context(counts.is_none())?;
+        let params = &params[..prepared.parameter_types.len().min(params.len())];
+        let mut explainer = Explainer {
+            ctx: &ctx,
+            runtime: &self.instance.runtime,
+            params,
+            options,
+            counts,
+            has_parts: matches!(&prepared.plan, Plan::With(it) if it.has_parts()),
         };
-        let facts = executor.map(|it| ("Executor", it)).into_iter().collect();
+        let (mut plan, facts) = explainer.complete(prepared.plan.outline()?).await?;
+        if let (Some(analyzed), true, ExplainFormat::Json) = (
+            main_query(&prepared.plan),
+            options.verbose && !options.analyze,
+            options.format,
+        ) {
+            let columns = analyzed.columns.iter().enumerate();
+            plan = plan.with_output(
+                columns.map(|(at, it)| (it.name.clone(), is_null_extended(&analyzed.plan, at))),
+            );
+        }
+        let results = prepared.columns.as_deref().unwrap_or_default();
+        if options.verbose && plan.output.is_empty() {
+            plan.output = results.iter().map(|it| it.name.clone()).collect();
+        }
+        plan.set_width(results.iter().map(|it| &it.sql_type));
+        plan.name_leaves(params, &ctx);
+        let triggers = explainer
+            .counts
+            .into_iter()
+            .flat_map(|it| it.triggers.into_values());
         Ok(Explanation {
             plan,
             facts,
+            triggers: triggers.collect(),
             times: None,
         })
     }
-
-    /// The plan, and its executor with the reason where there was a choice.
-    async fn query_plan(
-        &mut self,
-        query: &AnalyzedQuery,
-        direct: Option<&DirectQuery>,
-        params: &[Datum],
-        options: ExplainOptions,
-    ) -> Result<(PlanNode, Option<String>)> {
-        let ctx = Arc::new(self.statement_context(true)?);
-        let runtime = &self.instance.runtime;
-        let request = query.by_rows(params, &ctx, runtime);
-        let choice = request.explain(false).await?;
-        let why = choice.reason(options.costs);
-        let estimated = choice.estimated();
-        match (choice, direct) {
-            (choice, Some(direct)) if direct.is_best() || matches!(choice, Choice::Refused(_)) => {
-                Ok((
-                    PlanNode {
-                        estimated,
-                        ..direct.explain_for(params, &ctx).await?
-                    },
-                    None,
-                ))
-            }
-            (Choice::Rows { plan, .. }, _) => Ok((*plan, Some(format!("rows ({why})")))),
-            _ => {
-                let (text, inputs) = if params.len() < query.parameter_types.len() {
-                    // DataFusion makes a physical plan only for values.
-                    (query.plan.display_indent().to_string(), Vec::new())
-                } else {
-                    let (rest, inputs) = request.explain_subplans(false).await?;
-                    let query = rest.as_ref().unwrap_or(query);
-                    let state = runtime.query_state(&ctx, query, params, &Arc::default());
-                    let plan = runtime.physical_plan(query, params, &state).await?;
-                    let text = displayable(plan.as_ref())
-                        .indent(options.verbose)
-                        .to_string();
-                    (text, inputs)
-                };
-                let notes = text.lines().map(str::to_string).collect();
-                let plan = PlanNode {
-                    estimated,
-                    notes,
-                    inputs,
-                    ..PlanNode::new("DataFusion")
-                };
-                Ok((plan, Some(format!("DataFusion ({why})"))))
-            }
-        }
-    }
-
-    /// Runs a query on the row executor or DataFusion, which count for each node. `None`: it is not for them, and has not run.
-    async fn measure_nodes(
-        &mut self,
-        prepared: &Arc<Prepared>,
-        params: &[Datum],
-        options: ExplainOptions,
-        began_nanos: u64,
-    ) -> Result<Option<Explanation>> {
-        if counted_query(prepared).is_none() {
-            return Ok(None);
-        }
-        self.ensure_active();
-        self.choose_read_time_of(prepared);
-        let (prepared, params) = self.begin_planned(Arc::clone(prepared), params).await?;
-        let Some(query) = counted_query(&prepared) else {
-            return Ok(None);
-        };
-        let ctx = self.statement_context(false)?;
-        let runtime = &self.instance.runtime;
-        let measured = async {
-            let request = query.by_rows(&params, &ctx, runtime);
-            let other = request.other_choice().await?;
-            let planned_nanos = ctx.env.clock.monotonic_nanos();
-            let has_other_way = other.is_none() || prepared.is_direct();
-            let choice = match other {
-                Some(choice) => choice,
-                None => request.explain(true).await?,
-            };
-            let why = choice.reason(options.costs);
-            let (plan, facts) = match choice {
-                Choice::Rows {
-                    plan, exchanges, ..
-                } => {
-                    let executor = ("Executor", format!("rows ({why})"));
-                    (*plan, vec![executor, ("Exchanges", exchanges.to_string())])
-                }
-                // The direct executor runs it, or the row executor in stages.
-                Choice::Refused(_) if has_other_way => return Ok(None),
-                _ => {
-                    let mut plan = PlanNode::new("DataFusion");
-                    plan.estimated = choice.estimated();
-                    Box::pin(runtime.measure(query, &params, &ctx, options.timing, &mut plan))
-                        .await?;
-                    (plan, vec![("Executor", format!("DataFusion ({why})"))])
-                }
-            };
-            let times = Some(Times {
-                planning_nanos: planned_nanos - began_nanos,
-                execution_nanos: ctx.env.clock.monotonic_nanos() - planned_nanos,
-            });
-            Ok(Some(Explanation { plan, facts, times }))
-        };
-        let measured = measured.await;
-        self.with_reads_noted(&ctx, measured)
-    }
-
-    /// Runs any statement, and counts for the top of its plan.
-    async fn measure_whole(
-        &mut self,
-        prepared: Arc<Prepared>,
-        params: &[Datum],
-        began_nanos: u64,
-        explanation: &mut Explanation,
-    ) -> Result<()> {
-        let clock = Arc::clone(&self.instance.env.clock);
-        let planned_nanos = clock.monotonic_nanos();
-        let response = self.dispatch(prepared, params).await?;
-        let mut rows = 0;
-        match response {
-            Response::Rows { set, .. } => rows = set.count().await? as u64,
-            Response::Complete(tag) => explanation.facts.push(("Result", tag)),
-            _ => {}
-        }
-        let nanos = clock.monotonic_nanos() - planned_nanos;
-        explanation.plan.measured = Some(Measured {
-            loops: 1,
-            rows,
-            nanos,
-        });
-        explanation.times = Some(Times {
-            planning_nanos: planned_nanos - began_nanos,
-            execution_nanos: nanos,
-        });
-        Ok(())
-    }
-}
-
-/// The query, if its executor may be one that counts for each node.
-fn counted_query(prepared: &Prepared) -> Option<&AnalyzedQuery> {
-    let Plan::Query { analyzed, direct } = &prepared.plan else {
-        return None;
-    };
-    let is_direct = direct.as_ref().is_some_and(DirectQuery::is_best);
-    (!is_direct && !prepared.calls.needs_session && analyzed.locking.is_empty()).then_some(analyzed)
 }
 
 fn main_query(plan: &Plan) -> Option<&AnalyzedQuery> {

@@ -225,6 +225,7 @@ impl Session {
             constraints,
             calls: None,
             queue: None,
+            profile: None,
         }
     }
 

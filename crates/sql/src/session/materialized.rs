@@ -86,7 +86,7 @@ impl Session {
             quote_ident(&table.name)
         );
         let query = self.plan(text.as_str().into(), Statement::parse(&text)?, Vec::new())?;
-        match Box::pin(self.run_query(Arc::new(query), &[])).await? {
+        match Box::pin(self.run_query(Arc::new(query), &[], None)).await? {
             Response::Rows { set, .. } => Ok(set),
             _ => Err(Error::internal("a query gave no rows")),
         }

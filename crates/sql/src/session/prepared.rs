@@ -53,8 +53,10 @@ pub struct Prepared {
     /// Of a text whose literals were lifted out: the last statement of its shape ran without DataFusion, which plans better
     /// with the literals.
     pub(super) is_small: std::sync::atomic::AtomicBool,
-    /// Of EXPLAIN ANALYZE whose literals were lifted out: the plan that its query has by itself.
+    /// Of EXPLAIN ANALYZE whose literals were lifted out: the plan that its statement has by itself.
     pub(super) explained: Option<Arc<Prepared>>,
+    /// Of CREATE TABLE AS that is planned for one EXPLAIN ANALYZE: where its query counts.
+    pub(super) profile: Option<Arc<crate::explain::profile::Profile>>,
     /// Of all plans of its text.
     pub(super) cost: Arc<admission::Cost>,
     /// From its first execution by a client on.
@@ -307,6 +309,7 @@ impl Session {
             unpopulated: None,
             is_small: false.into(),
             explained: None,
+            profile: None,
             shape: Default::default(),
             memory: KeptRows::default(),
         };

@@ -7,6 +7,7 @@ use super::transaction::{Active, BlockState};
 use crate::context::{ReadView, StatementContext};
 use crate::direct::DirectQuery;
 use crate::dml;
+use crate::explain::profile::Profile;
 use crate::query::AnalyzedQuery;
 use crate::response::{Response, RowSet, RowSource, RowsTag};
 use crate::rows::Outcome;
@@ -117,8 +118,8 @@ impl Session {
         params: &'a [Datum],
     ) -> BoxFuture<'a, Result<Response>> {
         match &prepared.plan {
-            Plan::Query { .. } => Box::pin(self.run_query(prepared, params)),
-            Plan::Change(_) | Plan::With(_) => Box::pin(self.run_change(prepared, params)),
+            Plan::Query { .. } => Box::pin(self.run_query(prepared, params, None)),
+            Plan::Change(_) | Plan::With(_) => Box::pin(self.run_change(prepared, params, None)),
             Plan::Call(_) => Box::pin(self.run_call(prepared, params)),
             Plan::Other => Box::pin(async move { self.run_other(&prepared, params).await }),
         }
@@ -128,10 +129,11 @@ impl Session {
         &mut self,
         prepared: Arc<Prepared>,
         params: &[Datum],
+        profile: Option<&Arc<Profile>>,
     ) -> Result<Response> {
         if let Plan::With(_) = &prepared.plan {
             // Queries inside of it lock rows.
-            return Box::pin(self.run_change(prepared, params)).await;
+            return Box::pin(self.run_change(prepared, params, profile)).await;
         }
         self.ensure_active();
         self.choose_read_time_of(&prepared);
@@ -144,14 +146,18 @@ impl Session {
             let locked = prepared.query_locks.iter().map(Vec::as_slice);
             self.admit_writes("SELECT FOR UPDATE", locked)?;
         }
+        let profile = profile.map(|it| it.begin(&prepared, params));
         if prepared.calls.needs_session {
-            let set = Box::pin(self.query_with_calls(&prepared, params)).await?;
+            let set = Box::pin(self.query_with_calls(&prepared, params, profile)).await?;
             return Ok(Response::Rows {
                 set,
                 tag: RowsTag::Counted("SELECT"),
             });
         }
-        if let Some(rows) = self.run_small(analyzed, direct.as_ref(), params).await? {
+        if let Some(rows) = self
+            .run_small(analyzed, direct.as_ref(), params, profile.clone())
+            .await?
+        {
             return Ok(Response::Rows {
                 set: RowSet {
                     columns: Arc::clone(&analyzed.columns),
@@ -160,7 +166,8 @@ impl Session {
                 tag: RowsTag::Counted("SELECT"),
             });
         }
-        let ctx = self.statement_context(true)?;
+        let mut ctx = self.statement_context(true)?;
+        ctx.profile = profile;
         let set = self
             .instance
             .runtime
@@ -189,8 +196,10 @@ impl Session {
         query: &AnalyzedQuery,
         direct: Option<&DirectQuery>,
         params: &[Datum],
+        profile: Option<Arc<Profile>>,
     ) -> Result<Option<RowSource>> {
-        let ctx = self.statement_context(false)?;
+        let mut ctx = self.statement_context(false)?;
+        ctx.profile = profile;
         if !direct.is_some_and(DirectQuery::is_best) {
             let known = self.active_mut()?.txn.opened_row();
             let request = query.by_rows(params, &ctx, &self.instance.runtime);
@@ -215,6 +224,7 @@ impl Session {
         &mut self,
         mut prepared: Arc<Prepared>,
         params: &[Datum],
+        profile: Option<&Arc<Profile>>,
     ) -> Result<Response> {
         self.ensure_active();
         let mut params = Cow::Borrowed(params);
@@ -281,6 +291,7 @@ impl Session {
                 params.to_mut().push(Datum::Bytea(key));
             }
             let mut ctx = self.statement_context(false)?;
+            ctx.profile = profile.map(|it| it.begin(&prepared, &params));
             let instance = Arc::clone(&self.instance);
             let active = self.active_mut()?;
             let (txn, runtime) = (&mut active.txn, &instance.runtime);
@@ -729,7 +740,7 @@ fn goes_on(response: &Response) -> bool {
 
 /// CREATE INDEX CONCURRENTLY.
 fn is_concurrent_index(statement: &Statement) -> bool {
-    matches!(statement, Statement::Define(definition) 
+    matches!(statement, Statement::Define(definition)
         if matches!(&**definition, sqlparser::ast::Statement::CreateIndex(it) if it.concurrently))
 }
 

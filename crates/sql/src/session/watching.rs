@@ -387,8 +387,7 @@ impl Ended<'_> {
         let plan = plan_of(&self.prepared.plan, batch_plan).map(|plan| {
             let mut explanation = Explanation {
                 plan,
-                facts: Vec::new(),
-                times: None,
+                ..Explanation::default()
             };
             if explanation.lines(SHOWN).iter().any(|line| hides(line)) {
                 explanation.plan.hide_details();
@@ -430,18 +429,5 @@ fn plan_of(plan: &Plan, batch_plan: Option<(usize, String)>) -> Option<PlanNode>
         }),
         _ => query.row_plans.kept_plan(),
     };
-    match plan {
-        Plan::Query { analyzed, direct } => {
-            of_query(analyzed).or_else(|| Some(direct.as_ref()?.explain()))
-        }
-        Plan::Change(change) => {
-            let mut plan = change.explain();
-            if let Some(input) = change.query().and_then(of_query) {
-                plan.inputs = vec![input];
-            }
-            Some(plan)
-        }
-        Plan::With(with) => Some(with.explain()),
-        Plan::Call(_) | Plan::Other => None,
-    }
+    plan.outline().ok()?.known(&of_query)
 }

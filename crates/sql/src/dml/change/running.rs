@@ -14,6 +14,7 @@ use crate::dml::join_search::{Found, JoinSearch};
 use crate::dml::writer::ahead::ROWS_AHEAD;
 use crate::dml::writer::{Writer, found};
 use crate::dml::{DmlPlan, DmlResult, MAX_RESTARTS};
+use crate::explain::profile::Timer;
 use crate::query::Runtime;
 use std::borrow::Cow;
 use txn::LockedRow;
@@ -169,6 +170,7 @@ impl Change {
             .map(|it| it.for_execution(params, ctx))
             .collect();
         paths.iter().for_each(|path| ctx.note_scan(path));
+        let scan = ctx.timer();
         if ctx.parts.is_none()
             && let [path] = &paths[..]
             && let Some(key) = path.near_primary_point(params, ctx)
@@ -176,6 +178,7 @@ impl Change {
             // What is not in this region may be in another.
             let is_only_place = !path.codec.is_scattered(path.access);
             let Some(key) = key? else {
+                self.end_scan(scan, 0, 0);
                 return Ok(());
             };
             let (mode, policy) = (self.first_mode(), WaitPolicy::SkipLocked);
@@ -194,6 +197,7 @@ impl Change {
             let is_skipped = locked == LockedRow::Skipped;
             let value = found(locked);
             if value.is_none() && !is_skipped && is_only_place {
+                self.end_scan(scan, 0, 0);
                 return Ok(());
             }
             if let Some(value) = value {
@@ -202,8 +206,10 @@ impl Change {
                     && !residual.holds(&old, params, ctx)?
                 {
                     writer.txn.let_go(&key);
+                    self.end_scan(scan, 0, 1);
                     return Ok(());
                 }
+                self.end_scan(scan, 1, 0);
                 let key = Key::from(key);
                 let held = Some(mode);
                 let done = self.apply(
@@ -255,8 +261,10 @@ impl Change {
         let ctx = writer.ctx;
         let mut is_gone = false;
         let mut keys = Vec::new();
+        let (mut scan, mut kept, mut removed) = (ctx.timer(), 0, 0);
         let mut paths = paths.iter();
         let Some(mut path) = paths.next() else {
+            self.end_scan(scan, 0, 0);
             return Ok(false);
         };
         let mut cursor = path.open(params, ctx, None)?;
@@ -278,6 +286,7 @@ impl Change {
                 if let Some(residual) = &path.residual {
                     let row = decode_wanted(&path.codec, value, wanted)?;
                     if !residual.holds(&row, params, ctx)? {
+                        removed += 1;
                         continue;
                     }
                 }
@@ -300,10 +309,14 @@ impl Change {
                 (path, cursor) = (next, next.open(params, ctx, None)?);
                 continue;
             }
+            let changing = ctx.timer();
             is_gone |= self
                 .change_found(plan, writer, runtime, path, &keys, at, params, result)
                 .await?;
+            scan.leave_out(changing);
+            kept += keys.len();
             if next.is_none() {
+                self.end_scan(scan, kept, removed);
                 return Ok(is_gone);
             }
             keys.clear();
@@ -371,6 +384,12 @@ impl Change {
             }
         }
         Ok(is_gone)
+    }
+
+    fn end_scan(&self, scan: Timer<'_>, rows: usize, removed: usize) {
+        if let Find::Direct { path, .. } = &self.find {
+            scan.end_scan(path, rows, removed);
+        }
     }
 
     /// The assignments for so many rows.

@@ -6,6 +6,7 @@ use crate::dml::insert::Rows;
 use crate::dml::writer::Writer;
 use crate::dml::{DmlPlan, DmlResult};
 use crate::explain::PlanNode;
+use crate::explain::outline::Outline;
 use crate::query::Runtime;
 use crate::query::planner::AnalyzedQuery;
 use futures::future::BoxFuture;
@@ -76,14 +77,17 @@ impl Rewritten {
         self.lock_keys.iter().map(Vec::as_slice)
     }
 
-    pub fn explain(&self, plan: &DmlPlan) -> PlanNode {
-        self.steps.iter().fold(PlanNode::new("Query"), |all, step| {
-            all.over(match &step.work {
-                Work::Original => plan.explain_own(),
-                Work::Change(action) => action.explain(),
-                Work::Query(kind, _) => PlanNode::new(kind),
-            })
-        })
+    pub fn outline<'p>(&'p self, plan: &'p DmlPlan) -> Outline<'p> {
+        let steps = self.steps.iter().map(|step| match &step.work {
+            Work::Original => plan.own_outline(),
+            Work::Change(action) => action.outline(),
+            Work::Query(kind, query) => Outline::Step(
+                Box::new(PlanNode::new(kind)),
+                None,
+                vec![Outline::Query(query, None)],
+            ),
+        });
+        Outline::in_turn(steps.collect())
     }
 
     /// Boxed, since an action may have steps of its own.

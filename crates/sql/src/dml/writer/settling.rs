@@ -16,6 +16,7 @@ use crate::dml::DeferredChecks;
 use crate::dml::PreparedSet;
 use crate::dml::backlog::Backlog;
 use crate::dml::prepared::Prepared;
+use crate::explain::TriggerTime;
 use std::sync::Arc;
 use txn::Transaction;
 use txn::kv::Isolation;
@@ -58,7 +59,7 @@ impl Unfinished {
     }
 }
 
-impl Writer<'_> {
+impl<'a> Writer<'a> {
     /// Takes away what is due, because more of the statement follows. `set` is its own. `None`: nothing is due.
     pub fn postpone(&mut self, set: &Arc<PreparedSet>) -> Result<Option<Unfinished>> {
         self.put_aside()?;
@@ -90,6 +91,8 @@ impl Writer<'_> {
             let mut beyond_lookups = usize::MAX;
             while let Some(pending) = self.in_turn.pop_front() {
                 self.ctx.pace().await?;
+                let (ctx, key) = (self.ctx, self.counted_key(&pending));
+                let timer = ctx.timer();
                 if (1..beyond_lookups).contains(&self.in_turn.len()) && self.searches(&pending) {
                     beyond_lookups = Box::pin(self.look_up_ahead(&pending)).await?;
                 }
@@ -97,6 +100,9 @@ impl Writer<'_> {
                     self.deferred.push(pending, self.txn)?;
                 } else {
                     self.settle(pending).await?;
+                    if let Some((table, key)) = key {
+                        timer.end_trigger(key.oid, 1, || named(table, key));
+                    }
                     // A later action may look at the parent that this check has locked, and leave it alone.
                     self.txn.keep_locks();
                 }
@@ -104,6 +110,22 @@ impl Writer<'_> {
             self.lookups = None;
         }
         Ok(())
+    }
+
+    /// Under EXPLAIN ANALYZE: the foreign key of a check or an action, and the table whose change has asked for it.
+    fn counted_key(&self, pending: &Pending) -> Option<(&'a Prepared, &'a ForeignKey)> {
+        let set = self.ctx.profile.is_some().then_some(self.set)?;
+        match pending {
+            Pending::Child { table, key, .. } => set
+                .get(*table)
+                .ok()
+                .map(|it| (&**it, &it.outgoing[*key].key)),
+            Pending::Parent { table, key, .. } => set
+                .get(*table)
+                .ok()
+                .map(|it| (&**it, &it.incoming[*key].key)),
+            Pending::Trigger { .. } | Pending::Unique { .. } => None,
+        }
     }
 
     async fn begin_turn(&mut self) -> Result<()> {
@@ -255,4 +277,13 @@ fn refers_to_itself(child: &Prepared, number: usize, ctx: &StatementContext) -> 
     let parent = child.outgoing[number].key.referenced_table;
     let mut holders = ctx.catalog.with_ancestors(&child.table);
     holders.any(|it| it.oid == parent)
+}
+
+fn named(prepared: &Prepared, key: &ForeignKey) -> TriggerTime {
+    TriggerTime {
+        name: key.name.clone(),
+        is_constraint: true,
+        relation: prepared.table.name.clone(),
+        ..TriggerTime::default()
+    }
 }

@@ -28,9 +28,9 @@ const LIST_SAMPLE: usize = 32;
 const LEAST_SHARE: f64 = 1e-12;
 
 /// The rows that a condition chooses among.
-struct Among<'a> {
-    slots: &'a Range<Slot>,
-    rows: f64,
+pub(super) struct Among<'a> {
+    pub slots: &'a Range<Slot>,
+    pub rows: f64,
 }
 
 impl Planner<'_> {
@@ -56,7 +56,11 @@ impl Planner<'_> {
     }
 
     /// Terms count as independent, but for the bounds of one column.
-    fn share_of_all(&self, terms: &mut dyn Iterator<Item = &Scalar>, among: &Among<'_>) -> f64 {
+    pub(super) fn share_of_all(
+        &self,
+        terms: &mut dyn Iterator<Item = &Scalar>,
+        among: &Among<'_>,
+    ) -> f64 {
         let mut bounds: BTreeMap<Slot, [Option<&Scalar>; 2]> = BTreeMap::new();
         let mut share = 1.0;
         for term in terms {

@@ -5,6 +5,7 @@
 //! grouped subquery as it does in a table.
 
 mod derived;
+pub mod direct;
 mod estimates;
 mod joins;
 mod nearest;

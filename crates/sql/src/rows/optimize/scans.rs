@@ -285,7 +285,7 @@ impl Planner<'_> {
     }
 
     /// `fetch`: the work of finding the row of an index entry.
-    fn reading(&self, path: &AccessPath, rows: f64, fetch: f64) -> Estimate {
+    pub(super) fn reading(&self, path: &AccessPath, rows: f64, fetch: f64) -> Estimate {
         let keys = match &path.locator {
             Locator::Points {
                 list: List::Values(values),

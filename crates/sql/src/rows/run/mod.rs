@@ -21,7 +21,7 @@ mod windows;
 use super::cost;
 use super::plan::{Limit, Node, Operator, Step};
 use super::planner::Plan;
-use super::value::Slot;
+use super::value::{Slot, Value};
 use crate::catalog::descriptor::ObjectId;
 use crate::context::StatementContext;
 use crate::direct::{Scalar, copy, limits};
@@ -39,6 +39,7 @@ use smallvec::SmallVec;
 pub use stages::Staged;
 use std::cell::Cell;
 use std::rc::Rc;
+use std::sync::Arc;
 use stopwatch::Stopwatch;
 use types::{Datum, Error, Row, SqlType};
 pub(crate) use windows::{positive, tile};
@@ -98,7 +99,6 @@ pub struct Given<'e> {
     pub catalogs: &'e [CatalogSource],
     /// It ends after so many.
     pub rows: usize,
-    pub is_measured: bool,
 }
 
 /// What a node keeps from loop to loop.
@@ -169,7 +169,11 @@ pub fn attempt(
         working: FxHashMap::default(),
         stopwatch: Stopwatch::new(
             &*given.ctx.env.clock,
-            if given.is_measured { plan.nodes } else { 0 },
+            if given.ctx.profile.is_some() {
+                plan.nodes
+            } else {
+                0
+            },
         ),
         memory: given.ctx.large_values.kept_rows(),
         scans: SmallVec::new(),
@@ -219,7 +223,9 @@ pub fn attempt(
         memory: execution.memory,
         spool,
         work: execution.work + staged.map_or(0.0, |it| it.work),
-        measured: execution.stopwatch.finish(),
+        measured: execution
+            .stopwatch
+            .finish(staged.map_or(&[][..], |it| &it.measured[..])),
         exchanges: execution.reads.exchanges,
     })
 }
@@ -233,15 +239,47 @@ impl<'e> Execution<'e> {
         if self.stopwatch.is_off() || is_hidden() {
             return self.operate(node, consumer);
         }
-        let mut lap = self.stopwatch.begin(node.id, self.work);
-        let flow = self.operate(node, &mut |it| {
-            it.stopwatch.end_with_row(lap, it.work);
+        self.run_timed(node, consumer)
+    }
+
+    #[inline(never)]
+    fn run_timed(&mut self, node: &Node, consumer: Consumer<'_, 'e>) -> Flow {
+        let id = node.id;
+        self.stopwatch.begin(id, self.work);
+        let flow = self.operate(node, &mut move |it| {
+            it.stopwatch.end_with_row(id, it.work);
             let flow = consumer(it);
-            lap = it.stopwatch.begin(node.id, it.work);
+            it.stopwatch.begin(id, it.work);
             flow
         });
-        self.stopwatch.end_loop(lap, self.work);
+        self.stopwatch.end_loop(id, self.work);
         flow
+    }
+
+    /// A scan below it is shown as a part of it, so only the scan's rows are counted.
+    fn filter(
+        &mut self,
+        node: &Node,
+        conditions: &[Arc<Value>],
+        input: &Node,
+        consumer: Consumer<'_, 'e>,
+    ) -> Flow {
+        let mut rows = 0;
+        let test = &mut |it: &mut Self| {
+            rows += 1;
+            match it.meets(node, conditions)? {
+                true => consumer(it),
+                false => Ok(()),
+            }
+        };
+        match &input.operator {
+            Operator::Scan(scan) if scan.path.partitions.is_none() => {
+                let flow = self.scan(input, scan, test);
+                self.stopwatch.add(input.id, Measured::once(rows, 0));
+                flow
+            }
+            _ => self.run(input, test),
+        }
     }
 
     fn note_scan(&mut self, table: ObjectId, what: Use) {
@@ -300,13 +338,7 @@ impl<'e> Execution<'e> {
 
     fn step(&mut self, node: &Node, step: &Step, input: &Node, consumer: Consumer<'_, 'e>) -> Flow {
         match step {
-            Step::Filter(conditions) => self.run(input, &mut |it| {
-                if it.meets(node, conditions)? {
-                    consumer(it)
-                } else {
-                    Ok(())
-                }
-            }),
+            Step::Filter(conditions) => self.filter(node, conditions, input, consumer),
             Step::While(conditions) => {
                 self.run_while(input, &mut |it| match it.meets(node, conditions)? {
                     true => consumer(it).map(|()| true),

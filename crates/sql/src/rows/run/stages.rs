@@ -4,6 +4,8 @@ use super::sources::{Set, next_elements};
 use super::{Consumer, Execution, Flow, Stop};
 use crate::context::StatementContext;
 use crate::direct::scalar::is_large;
+use crate::explain::Measured;
+use crate::explain::profile::Timer;
 use crate::query::KeptRows;
 use crate::rows::plan::Step;
 use crate::rows::stages::{Stage, Stages};
@@ -29,6 +31,8 @@ pub struct Staged<'p> {
     done: BTreeMap<usize, Spool>,
     /// Of gathering their inputs.
     pub(super) work: f64,
+    /// By node, under EXPLAIN ANALYZE: what was counted for them and their inputs.
+    pub(super) measured: Vec<Measured>,
 }
 
 /// What a stage begins with.
@@ -39,6 +43,7 @@ pub struct Gathered {
     /// For each step, the numbers of the rows that it lets through.
     ranges: Vec<Range<usize>>,
     work: f64,
+    measured: Vec<Measured>,
     _memory: KeptRows,
 }
 
@@ -53,6 +58,9 @@ struct Passage<'a> {
     turns: usize,
     /// How many values are kept of the next row.
     width: usize,
+    /// By step, under EXPLAIN ANALYZE, and the time that no step has been charged with.
+    measured: Vec<Measured>,
+    timer: Timer<'a>,
 }
 
 impl<'p> Staged<'p> {
@@ -62,6 +70,7 @@ impl<'p> Staged<'p> {
             acts,
             done: BTreeMap::new(),
             work: 0.0,
+            measured: Vec::new(),
         }
     }
 
@@ -81,7 +90,17 @@ impl<'p> Staged<'p> {
             rows: Spool::new(ctx),
             turns: 0,
             width: 0,
+            measured: vec![
+                Measured::default();
+                if ctx.profile.is_some() {
+                    stage.steps.len()
+                } else {
+                    0
+                }
+            ],
+            timer: ctx.timer(),
         };
+        let input_rows = input.rows.len();
         let mut rows = input.rows.into_iter();
         while let Some(row) = rows.next().filter(|_| passage.wants_more(0)) {
             ctx.expect_rows(rows.len() + 1);
@@ -98,6 +117,10 @@ impl<'p> Staged<'p> {
             }
         }
         self.work += input.work;
+        if ctx.profile.is_some() {
+            self.measured = input.measured;
+            stage.measure(input_rows, &passage.measured, &mut self.measured);
+        }
         self.done.insert(input.node, passage.rows);
         Ok(())
     }
@@ -149,6 +172,7 @@ impl<'e> Execution<'e> {
             slots: self.slots.clone(),
             ranges,
             work: self.work - before,
+            measured: self.stopwatch.finish(&staged.measured),
             _memory: std::mem::take(&mut self.memory),
         })))
     }
@@ -187,7 +211,9 @@ impl Passage<'_> {
                 ctx.pause().await?;
             }
             for at in first..stage.steps.len() {
-                if !self.step(at).await? {
+                let goes_on = self.step(at).await?;
+                self.count(at, goes_on);
+                if !goes_on {
                     return Ok(());
                 }
             }
@@ -235,6 +261,7 @@ impl Passage<'_> {
                     && (next_elements(&mut sets, values, number, &mut self.slots)?
                         || *keeps_row && number == 0)
                 {
+                    self.count(at, true);
                     self.pass(at + 1).await?;
                     number += 1;
                 }
@@ -246,6 +273,14 @@ impl Passage<'_> {
                 Ok(start == 0)
             }
             _ => unreachable!("a stage has only steps that hand on single rows"),
+        }
+    }
+
+    fn count(&mut self, step: usize, has_row: bool) {
+        if let Some(step) = self.measured.get_mut(step) {
+            step.rows += u64::from(has_row);
+            step.nanos += self.timer.nanos();
+            self.timer = self.ctx.timer();
         }
     }
 

@@ -32,16 +32,11 @@ struct Timed {
     /// So many of the next laps are taken to last `usual_nanos`.
     untimed: u64,
     usual_nanos: u64,
-}
-
-/// The beginning of a lap.
-#[derive(Clone, Copy)]
-pub(super) struct Lap {
-    node: usize,
-    is_timed: bool,
-    /// The last reading of the clock.
-    nanos: u64,
-    work: f64,
+    /// When its present lap began: the last reading of the clock, and the work.
+    lap_nanos: u64,
+    lap_work: f64,
+    /// Its present loop has given a row.
+    has_row: bool,
 }
 
 impl<'e> Stopwatch<'e> {
@@ -65,62 +60,86 @@ impl<'e> Stopwatch<'e> {
     }
 
     /// `work`, here and below: of the attempt so far.
-    pub(super) fn begin(&mut self, node: usize, work: f64) -> Lap {
-        let is_timed = self.nodes[node].untimed == 0;
-        let nanos = if is_timed {
-            self.read()
-        } else {
-            self.read_nanos
-        };
-        Lap {
-            node,
-            is_timed,
-            nanos,
-            work,
+    #[inline]
+    pub(super) fn begin(&mut self, node: usize, work: f64) {
+        let node = &mut self.nodes[node];
+        if node.untimed == 0 {
+            self.read_nanos = self.clock.monotonic_nanos();
+        }
+        (node.lap_nanos, node.lap_work) = (self.read_nanos, work);
+    }
+
+    #[inline]
+    pub(super) fn end_with_row(&mut self, node: usize, work: f64) {
+        let node = self.end(node, work);
+        node.measured.rows += 1;
+        node.has_row = true;
+    }
+
+    pub(super) fn end_loop(&mut self, node: usize, work: f64) {
+        let node = self.end(node, work);
+        node.measured.loops += 1;
+        node.has_row = false;
+    }
+
+    /// For a node that is counted in another way.
+    pub(super) fn add(&mut self, node: usize, measured: Measured) {
+        if let Some(node) = self.nodes.get_mut(node) {
+            node.measured += measured;
         }
     }
 
-    pub(super) fn end_with_row(&mut self, lap: Lap, work: f64) {
-        self.end(lap, work).rows += 1;
-    }
-
-    pub(super) fn end_loop(&mut self, lap: Lap, work: f64) {
-        self.end(lap, work).loops += 1;
-    }
-
-    /// A timed lap is a little slower than those that it stands for. No node has taken longer than the attempt.
-    pub(super) fn finish(mut self) -> Vec<Measured> {
+    /// `earlier`: of the attempts that have gathered the inputs of stages, for the nodes that have not run again.
+    pub(super) fn finish(&mut self, earlier: &[Measured]) -> Vec<Measured> {
         if self.is_off() {
             return Vec::new();
         }
+        // A timed lap is a little slower than those that it stands for. No node has taken longer than the attempt.
         let whole = self.read() - self.began_nanos;
-        let bounded = |it: Timed| Measured {
-            nanos: it.measured.nanos.min(whole),
-            ..it.measured
+        let of_node = |(id, it): (usize, &Timed)| match it.measured.loops {
+            0 => earlier.get(id).copied().unwrap_or_default(),
+            _ => Measured {
+                nanos: it.measured.nanos.min(whole),
+                ..it.measured
+            },
         };
-        self.nodes.into_iter().map(bounded).collect()
+        self.nodes.iter().enumerate().map(of_node).collect()
     }
 
-    fn end(&mut self, lap: Lap, work: f64) -> &mut Measured {
-        let is_timed = lap.is_timed || work - lap.work >= RARE_WORK;
-        let nanos = is_timed.then(|| self.read() - lap.nanos);
-        let node = &mut self.nodes[lap.node];
-        node.measured.nanos += nanos.unwrap_or(node.usual_nanos);
-        let laps = node.measured.rows + node.measured.loops;
-        node.untimed = match nanos {
-            None => node.untimed.saturating_sub(1),
-            Some(nanos @ ..RARE_NANOS) if node.measured.nanos < laps * SHORT_NANOS => {
-                node.usual_nanos = nanos;
-                MAX_UNTIMED.min(laps / LEAST_SAMPLES)
-            }
-            Some(_) => 0,
+    #[inline]
+    fn end(&mut self, node: usize, work: f64) -> &mut Timed {
+        let node = &mut self.nodes[node];
+        let nanos = if node.untimed > 0 && work - node.lap_work < RARE_WORK {
+            node.untimed -= 1;
+            node.usual_nanos
+        } else {
+            self.read_nanos = self.clock.monotonic_nanos();
+            node.sample(self.read_nanos - node.lap_nanos)
         };
-        &mut node.measured
+        node.measured.nanos += nanos;
+        node.measured.startup_nanos += if node.has_row { 0 } else { nanos };
+        node
     }
 
     fn read(&mut self) -> u64 {
         self.read_nanos = self.clock.monotonic_nanos();
         self.read_nanos
+    }
+}
+
+impl Timed {
+    /// Decides how many laps this one stands for, and gives its time back.
+    #[cold]
+    fn sample(&mut self, nanos: u64) -> u64 {
+        let laps = self.measured.rows + self.measured.loops;
+        let is_usual = nanos < RARE_NANOS && self.measured.nanos + nanos < laps * SHORT_NANOS;
+        self.usual_nanos = nanos;
+        self.untimed = if is_usual {
+            MAX_UNTIMED.min(laps / LEAST_SAMPLES)
+        } else {
+            0
+        };
+        nanos
     }
 }
 
@@ -156,10 +175,10 @@ mod tests {
         let clock = CountingClock::default();
         let (mut watch, mut total) = (Stopwatch::new(&clock, 1), 0);
         for nanos in laps {
-            let lap = watch.begin(0, total as f64 / 1e3);
+            watch.begin(0, total as f64 / 1e3);
             total += nanos;
             clock.nanos.store(total, Relaxed);
-            watch.end_with_row(lap, total as f64 / 1e3);
+            watch.end_with_row(0, total as f64 / 1e3);
         }
         let shown = watch.nodes[0].measured.nanos;
         assert!(shown.abs_diff(total) < total / 20, "{shown} for {total}");

@@ -3,6 +3,7 @@
 use super::frame::Frame;
 use crate::context::StatementContext;
 use crate::dml::DmlResult;
+use crate::explain::profile::Profile;
 use crate::response::{RowSet, RowSource};
 use crate::routines::{CallQueue, Request};
 use crate::session::Session;
@@ -66,12 +67,14 @@ impl Session {
         &mut self,
         prepared: &Prepared,
         params: &[Datum],
+        profile: Option<Arc<Profile>>,
     ) -> Result<RowSet> {
         let Plan::Query { analyzed, direct } = &prepared.plan else {
             return Err(Error::internal("a query was planned as something else"));
         };
         let streams = !analyzed.has_effects && !self.needs_reads_noted();
         let mut ctx = self.statement_context(streams)?;
+        ctx.profile = profile;
         let instance = Arc::clone(&self.instance);
         let mut serving = self.serving(&mut ctx)?;
         let txn = &mut serving.txn;

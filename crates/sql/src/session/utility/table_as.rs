@@ -46,7 +46,8 @@ impl Session {
         let Some(oid) = made.filter(|_| with_data) else {
             return Ok("CREATE TABLE AS".to_string());
         };
-        let response = Box::pin(self.run_query(Arc::new(source), params)).await?;
+        let response =
+            Box::pin(self.run_query(Arc::new(source), params, statement.profile.as_ref())).await?;
         let Response::Rows { set, .. } = response else {
             return Err(Error::internal("a query gave no rows"));
         };
