@@ -529,7 +529,11 @@ impl Kept {
             .as_ref()
             .filter(|_| may_stage)
             .map(|it| Staged::new(it, self.plan.acts));
-        let flow = self.make_attempts(given, reads, limit, &mut staged).await;
+        let mut flow = self.make_attempts(given, reads, limit, &mut staged).await;
+        let waits = std::mem::take(&mut reads.waits);
+        if let Ok(answer) = &mut flow {
+            waits.add_to(&mut answer.measured);
+        }
         flow.map_err(|stop| match stop {
             _ if !staged.as_ref().is_some_and(Staged::has_acted) => stop,
             Stop::Failed(_) => stop,
@@ -566,6 +570,7 @@ impl Kept {
             if is_long {
                 given.ctx.pause().await?;
             }
+            let timer = given.ctx.timer();
             match attempt(
                 &self.plan,
                 given,
@@ -587,7 +592,9 @@ impl Kept {
                     {
                         break;
                     }
+                    let asked = reads.waiting();
                     Box::pin(reads.exchange(given.ctx, may_give_up)).await?;
+                    reads.waits.divide(timer.nanos(), asked);
                 }
                 Err(Stop::Failed(error)) if replay::is_wanted(&error) => match &wanted {
                     Some(wanted) if Box::pin(wanted.answer(given.ctx)).await? => replays += 1,

@@ -244,15 +244,19 @@ impl<'e> Execution<'e> {
 
     #[inline(never)]
     fn run_timed(&mut self, node: &Node, consumer: Consumer<'_, 'e>) -> Flow {
-        let id = node.id;
+        let (id, mut of_others) = (node.id, self.reads.waiting());
         self.stopwatch.begin(id, self.work);
-        let flow = self.operate(node, &mut move |it| {
+        let flow = self.operate(node, &mut |it| {
             it.stopwatch.end_with_row(id, it.work);
+            let before = it.reads.waiting();
             let flow = consumer(it);
+            of_others += it.reads.waiting() - before;
             it.stopwatch.begin(id, it.work);
             flow
         });
         self.stopwatch.end_loop(id, self.work);
+        let own = self.reads.waiting() - of_others;
+        self.reads.waits.ask(id, own);
         flow
     }
 

@@ -8,6 +8,7 @@
 //! So a query takes as many exchanges as its longest chain of reads that lead to each other, whatever its shape. Exchanges that are
 //! full grow, so that a long query is repeated few times. Where this node has replicas, those catch up instead (`choice.rs`).
 
+use super::stopwatch::Waits;
 use super::{Flow, MAX_BYTES, Stop};
 use crate::context::{ReadView, StatementContext};
 use crate::direct::cursor::rest_of;
@@ -54,6 +55,7 @@ pub struct Reads {
     most_so_far: usize,
     memory: Option<KeptRows>,
     pub exchanges: usize,
+    pub waits: Waits,
     /// Work that would have been spared if all had been here: of reads at other nodes, and of the attempts that missed them.
     pub detour: f64,
 }
@@ -74,7 +76,7 @@ impl Reads {
     }
 
     /// How many reads are.
-    pub(super) fn waiting(&self) -> usize {
+    pub fn waiting(&self) -> usize {
         self.waiting.len()
     }
 

@@ -143,6 +143,38 @@ impl Timed {
     }
 }
 
+/// The time of exchanges and of the attempts before them, by the nodes whose reads were missing, or those of their inputs.
+#[derive(Default)]
+pub struct Waits {
+    /// Reads in the next exchange, and nanoseconds so far.
+    nodes: Vec<(usize, u64)>,
+}
+
+impl Waits {
+    #[inline]
+    pub(super) fn ask(&mut self, node: usize, reads: usize) {
+        if reads > 0 {
+            self.nodes.resize(self.nodes.len().max(node + 1), (0, 0));
+            self.nodes[node].0 += reads;
+        }
+    }
+
+    /// An exchange of so many reads is over.
+    pub fn divide(&mut self, nanos: u64, reads: usize) {
+        for (own, waited) in &mut self.nodes {
+            *waited += nanos * std::mem::take(own) as u64 / reads as u64;
+        }
+    }
+
+    /// They come before the first rows.
+    pub fn add_to(self, measured: &mut [Measured]) {
+        for (node, (_, waited)) in measured.iter_mut().zip(self.nodes) {
+            node.nanos += waited;
+            node.startup_nanos += waited;
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -190,6 +222,18 @@ mod tests {
         let seeks = |lap| if lap % 10 == 0 { 900 } else { 100 };
         assert!(readings((0..10_000).map(seeks)) < 1000);
         assert!(readings((0..100).map(|_| 30_000)) >= 200);
+    }
+
+    #[test]
+    fn an_exchange_is_divided_by_reads() {
+        let (mut waits, mut nodes) = (Waits::default(), [Measured::default(); 3]);
+        waits.ask(0, 1);
+        waits.ask(1, 3);
+        waits.divide(400, 4);
+        waits.ask(1, 2);
+        waits.divide(50, 2);
+        waits.add_to(&mut nodes);
+        assert_eq!(nodes.map(|it| it.nanos), [100, 350, 0]);
     }
 
     #[test]
