@@ -141,9 +141,9 @@ async fn all_kinds_of_joins_go_to_disk() {
         join.is_some_and(|line| line.contains("rows=19996") && line.contains("disk=")),
         "{plan}"
     );
-    // Rows of one key cannot be parted.
+    // In a FULL JOIN, rows of one key cannot be parted.
     let one_key = format!(
-        "SELECT count(*) FROM {a} a JOIN {b} b ON a.k / 100000 = b.k / 100000 AND a.t < b.t"
+        "SELECT count(*) FROM {a} a FULL JOIN {b} b ON a.k / 100000 = b.k / 100000 AND a.t < b.t"
     );
     assert_eq!(world.client.fails(&one_key).await, "53200");
     world.end().await;

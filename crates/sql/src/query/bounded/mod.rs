@@ -129,7 +129,7 @@ fn replacement(node: Plan, batch_rows: usize) -> Result<Plan> {
         return held::counted(node);
     }
     if let Some(join) = node.downcast_ref::<HashJoinExec>() {
-        return join::instead_of(join, &node);
+        return join::instead_of(join);
     }
     if let Some(step) = node.downcast_ref::<AggregateExec>() {
         return long_states::in_small_batches(groups::instead_of(step)?);

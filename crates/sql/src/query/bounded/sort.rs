@@ -68,27 +68,34 @@ impl Passing for Sort {
         partition: usize,
         context: Arc<TaskContext>,
     ) -> Result<SendableRecordBatchStream> {
-        let statement = Statement::of(context.session_config().options())?;
-        let all_metrics = ExecutionPlanMetricsSet::new();
-        let metrics = SpillMetrics::new(&all_metrics, partition);
-        let step = MemoryConsumer::new("a sort").with_can_spill(true);
-        let sorter = Sorter {
-            order: self.order.clone(),
-            schema: input.schema(),
-            cancel: statement.cancel.clone(),
-            _spills: Spills::OfStep(Arc::clone(&statement.session), all_metrics),
-            memory: step.register(context.memory_pool()),
-            disk: SpillManager::new(context.runtime_env(), metrics, input.schema()),
-            runs: Vec::new(),
-            files: VecDeque::new(),
-            piece_bytes: PIECE_BYTES,
-        };
-        let sorted = stream::once(sorter.sort(input.execute(partition, context)?));
-        Ok(Box::pin(RecordBatchStreamAdapter::new(
-            input.schema(),
-            sorted.try_flatten(),
-        )))
+        let rows = input.execute(partition, Arc::clone(&context))?;
+        sorted(rows, self.order.clone(), &context)
     }
+}
+
+pub(super) fn sorted(
+    input: SendableRecordBatchStream,
+    order: LexOrdering,
+    context: &TaskContext,
+) -> Result<SendableRecordBatchStream> {
+    let statement = Statement::of(context.session_config().options())?;
+    let all_metrics = ExecutionPlanMetricsSet::new();
+    let metrics = SpillMetrics::new(&all_metrics, 0);
+    let step = MemoryConsumer::new("a sort").with_can_spill(true);
+    let sorter = Sorter {
+        order,
+        schema: input.schema(),
+        cancel: statement.cancel.clone(),
+        _spills: Spills::OfStep(Arc::clone(&statement.session), all_metrics),
+        memory: step.register(context.memory_pool()),
+        disk: SpillManager::new(context.runtime_env(), metrics, input.schema()),
+        runs: Vec::new(),
+        files: VecDeque::new(),
+        piece_bytes: PIECE_BYTES,
+    };
+    let schema = input.schema();
+    let sorted = stream::once(sorter.sort(input)).try_flatten();
+    Ok(Box::pin(RecordBatchStreamAdapter::new(schema, sorted)))
 }
 
 struct Sorter {
