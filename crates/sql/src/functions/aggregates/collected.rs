@@ -3,17 +3,17 @@
 //! The state is a list for each argument and for each ORDER BY expression of the call. A merge joins
 //! lists; the order is made once, over all rows, when the result is asked for.
 
-use super::grouped::{kept_rows, listed_rows, lists, states_of_rows};
+use super::grouped::{kept_rows, listed_items, listed_rows, lists, states_of_rows};
 use super::kind::{Arguments, Kind};
 use super::percentiles::Percentiles;
 use crate::arrow_bridge::{
     array_from_datums, arrow_type, datum_at, scalar_value, sql_type_of_arrow,
 };
 use crate::query::errors::external;
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray};
+use datafusion::arrow::array::{Array, ArrayRef, BooleanArray};
 use datafusion::arrow::compute::SortOptions;
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
-use datafusion::common::{DataFusionError, Result as DfResult};
+use datafusion::common::Result as DfResult;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::{AggregateOrderSensitivity, format_state_name};
 use datafusion::logical_expr::{
@@ -249,22 +249,6 @@ fn items_of<'d>(
     Ok(datafusion::arrow::compute::cast(&items, data_type)?)
 }
 
-/// Gives the lists of each state to the accumulator as a batch.
-pub(super) fn merge_lists(into: &mut dyn Accumulator, states: &[ArrayRef]) -> DfResult<()> {
-    let groups = states.first().map_or(0, |array| array.len());
-    for group in 0..groups {
-        let mut columns = Vec::with_capacity(states.len());
-        for state in states {
-            let lists = state
-                .as_list_opt::<i32>()
-                .ok_or_else(|| DataFusionError::Internal("a state that is no list".into()))?;
-            columns.push(lists.value(group));
-        }
-        into.update_batch(&columns)?;
-    }
-    Ok(())
-}
-
 #[derive(Debug)]
 struct Groups {
     form: Form,
@@ -385,7 +369,7 @@ impl Accumulator for OneGroup {
     }
 
     fn merge_batch(&mut self, states: &[ArrayRef]) -> DfResult<()> {
-        merge_lists(self, states)
+        self.update_batch(&listed_items(states))
     }
 
     fn state(&mut self) -> DfResult<Vec<ScalarValue>> {

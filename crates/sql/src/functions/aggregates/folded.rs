@@ -2,14 +2,17 @@
 
 use super::floats::FloatResult;
 use super::fold::Fold;
-use crate::arrow_bridge::{arrow_type, datum_at, scalar_value};
+use super::grouped::{kept_rows, states_of_rows};
+use crate::arrow_bridge::{array_from_datums, arrow_type, datum_at, scalar_value};
 use crate::query::errors::external;
-use datafusion::arrow::array::{Array, ArrayRef};
+use datafusion::arrow::array::{Array, ArrayRef, BooleanArray};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef};
 use datafusion::common::Result as DfResult;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
 use datafusion::logical_expr::utils::format_state_name;
-use datafusion::logical_expr::{Accumulator, AggregateUDFImpl, Signature, Volatility};
+use datafusion::logical_expr::{
+    Accumulator, AggregateUDFImpl, EmitTo, GroupsAccumulator, Signature, Volatility,
+};
 use datafusion::scalar::ScalarValue;
 use std::sync::Arc;
 use types::SqlType;
@@ -108,6 +111,17 @@ impl AggregateUDFImpl for Folded {
     fn create_sliding_accumulator(&self, _: AccumulatorArgs) -> DfResult<Box<dyn Accumulator>> {
         Ok(self.folder(true))
     }
+
+    fn groups_accumulator_supported(&self, _: AccumulatorArgs) -> bool {
+        true
+    }
+
+    fn create_groups_accumulator(
+        &self,
+        _: AccumulatorArgs,
+    ) -> DfResult<Box<dyn GroupsAccumulator>> {
+        Ok(Box::new(Folds::new(self)))
+    }
 }
 
 #[derive(Debug)]
@@ -173,5 +187,111 @@ impl Accumulator for Folder {
 
     fn size(&self) -> usize {
         size_of::<Folder>() + self.fold.memory_size()
+    }
+}
+
+/// Of all groups of a step.
+struct Folds {
+    function: Folded,
+    groups: Vec<Fold>,
+    bytes: usize,
+}
+
+impl Folds {
+    fn new(function: &Folded) -> Self {
+        Folds {
+            function: function.clone(),
+            groups: Vec::new(),
+            bytes: 0,
+        }
+    }
+
+    fn grow(&mut self, group_count: usize) {
+        self.groups.resize_with(group_count, || {
+            let fold = Fold::new(self.function.kind, false);
+            self.bytes += fold.memory_size();
+            fold
+        });
+    }
+
+    fn change(
+        &mut self,
+        group: usize,
+        change: impl FnOnce(&mut Fold) -> types::Result<()>,
+    ) -> DfResult<()> {
+        let fold = &mut self.groups[group];
+        self.bytes -= fold.memory_size();
+        let done = change(fold);
+        self.bytes += fold.memory_size();
+        done.map_err(external)
+    }
+
+    fn take<T>(&mut self, emit: EmitTo, read: fn(&Fold) -> types::Result<T>) -> DfResult<Vec<T>> {
+        let groups = emit.take_needed(&mut self.groups);
+        self.bytes -= groups.iter().map(Fold::memory_size).sum::<usize>();
+        groups
+            .into_iter()
+            .map(|it| read(&it).map_err(external))
+            .collect()
+    }
+}
+
+impl GroupsAccumulator for Folds {
+    fn update_batch(
+        &mut self,
+        values: &[ArrayRef],
+        groups: &[usize],
+        filter: Option<&BooleanArray>,
+        group_count: usize,
+    ) -> DfResult<()> {
+        self.grow(group_count);
+        for (row, group) in kept_rows(groups, filter).filter(|it| values[0].is_valid(it.0)) {
+            let value = datum_at(&values[0], row, &self.function.argument).map_err(external)?;
+            self.change(group, |fold| fold.add(value))?;
+        }
+        Ok(())
+    }
+
+    fn merge_batch(
+        &mut self,
+        states: &[ArrayRef],
+        groups: &[usize],
+        group_count: usize,
+    ) -> DfResult<()> {
+        self.grow(group_count);
+        let (types, mut state) = (self.function.state_types(), Vec::new());
+        for (row, group) in groups.iter().enumerate() {
+            state.clear();
+            for (array, ty) in states.iter().zip(&types) {
+                state.push(datum_at(array, row, ty).map_err(external)?);
+            }
+            self.change(*group, |fold| fold.merge(&state))?;
+        }
+        Ok(())
+    }
+
+    fn state(&mut self, emit: EmitTo) -> DfResult<Vec<ArrayRef>> {
+        let (states, types) = (self.take(emit, Fold::state)?, self.function.state_types());
+        let column = |(at, ty): (usize, &SqlType)| {
+            array_from_datums(states.iter().map(|it| &it[at]), ty).map_err(external)
+        };
+        types.iter().enumerate().map(column).collect()
+    }
+
+    fn evaluate(&mut self, emit: EmitTo) -> DfResult<ArrayRef> {
+        let results = self.take(emit, Fold::finish)?;
+        array_from_datums(results.iter(), &self.function.returns).map_err(external)
+    }
+
+    fn convert_to_state(
+        &self,
+        values: &[ArrayRef],
+        filter: Option<&BooleanArray>,
+    ) -> DfResult<Vec<ArrayRef>> {
+        states_of_rows(Folds::new(&self.function), values, filter)
+    }
+
+    fn size(&self) -> usize {
+        self.groups.capacity() * size_of::<Fold>() + self.bytes
     }
 }

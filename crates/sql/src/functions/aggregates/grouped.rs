@@ -16,22 +16,27 @@ pub(crate) fn kept_rows(
     rows.filter(move |(row, _)| filter.is_none_or(|it| it.is_valid(*row) && it.value(*row)))
 }
 
-/// The items of states that are lists of equal lengths, as columns, and their rows, each with its group.
-pub(crate) fn listed_rows(
-    states: &[ArrayRef],
-    groups: &[usize],
-) -> (Vec<ArrayRef>, impl Iterator<Item = (usize, usize)>) {
+/// The items of states that are lists, as columns.
+pub(super) fn listed_items(states: &[ArrayRef]) -> Vec<ArrayRef> {
     let items = |state: &ArrayRef| {
         let lists = state.as_list::<i32>();
         let offsets = lists.value_offsets();
         let (first, end) = (offsets[0] as usize, offsets[lists.len()] as usize);
         lists.values().slice(first, end - first)
     };
+    states.iter().map(items).collect()
+}
+
+/// The same for lists of equal lengths, and the rows of those columns, each with its group.
+pub(crate) fn listed_rows(
+    states: &[ArrayRef],
+    groups: &[usize],
+) -> (Vec<ArrayRef>, impl Iterator<Item = (usize, usize)>) {
     let lengths = states[0].as_list::<i32>().offsets().lengths();
     let rows = lengths
         .zip(groups)
         .flat_map(|(length, group)| std::iter::repeat_n(*group, length));
-    (states.iter().map(items).collect(), rows.enumerate())
+    (listed_items(states), rows.enumerate())
 }
 
 /// The items, cut into a list for each group.

@@ -2,7 +2,8 @@
 //!
 //! Its state has the lists of that module: the fractions once, the values, and nothing for ORDER BY.
 
-use super::collected::{list_of, merge_lists};
+use super::collected::list_of;
+use super::grouped::listed_items;
 use super::kind::Kind;
 use crate::arrow_bridge::{datum_at, scalar_value};
 use crate::query::errors::external;
@@ -47,7 +48,7 @@ impl Accumulator for Percentiles {
     }
 
     fn merge_batch(&mut self, states: &[ArrayRef]) -> Result<()> {
-        merge_lists(self, states)
+        self.update_batch(&listed_items(states))
     }
 
     fn state(&mut self) -> Result<Vec<ScalarValue>> {

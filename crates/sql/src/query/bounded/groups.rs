@@ -10,15 +10,17 @@ use crate::functions::aggregates::grouped::{kept_rows, listed_rows, lists, state
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, BooleanArray, Int64Array, new_null_array,
 };
-use datafusion::arrow::datatypes::{DataType, FieldRef, SchemaRef};
+use datafusion::arrow::datatypes::{DataType, FieldRef, Schema, SchemaRef};
 use datafusion::arrow::row::{RowConverter, SortField};
 use datafusion::common::Result;
 use datafusion::functions_aggregate::count::Count;
 use datafusion::functions_aggregate::first_last::FirstValue;
 use datafusion::logical_expr::function::{AccumulatorArgs, StateFieldsArgs};
+use datafusion::logical_expr::utils::AggregateOrderSensitivity;
 use datafusion::logical_expr::{
     Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, Signature,
 };
+use datafusion::physical_expr::PhysicalSortExpr;
 use datafusion::physical_expr::aggregate::{AggregateExprBuilder, AggregateFunctionExpr};
 use datafusion::physical_plan::aggregates::AggregateExec;
 use datafusion::scalar::ScalarValue;
@@ -43,9 +45,7 @@ fn compact(call: &Call, schema: SchemaRef) -> Result<Call> {
     use DataType as T;
     let function = call.fun().inner();
     let counts = function.downcast_ref::<Count>().is_some() && call.is_distinct();
-    let picks = function.downcast_ref::<FirstValue>().is_some()
-        && call.order_bys().is_empty()
-        && !call.ignore_nulls();
+    let picks = function.downcast_ref::<FirstValue>().is_some() && !call.ignore_nulls();
     let arguments = call.expressions();
     let value_type = match &arguments[..] {
         [value] if counts || picks => value.data_type(&schema)?,
@@ -55,8 +55,9 @@ fn compact(call: &Call, schema: SchemaRef) -> Result<Call> {
         value_type,
         T::Utf8 | T::LargeUtf8 | T::Utf8View | T::Binary | T::LargeBinary | T::BinaryView
     );
-    if counts && !is_string || !RowConverter::supports_fields(&[SortField::new(value_type.clone())])
-    {
+    let mut fields = sort_fields(call.order_bys(), &schema)?;
+    fields.push(SortField::new(value_type.clone()));
+    if counts && !is_string || !RowConverter::supports_fields(&fields) {
         return Ok(Arc::clone(call));
     }
     let function = AggregateUDF::new_from_impl(Compact {
@@ -69,9 +70,20 @@ fn compact(call: &Call, schema: SchemaRef) -> Result<Call> {
         .alias(call.name())
         .human_display(call.human_display().unwrap_or_default())
         .human_display_alias(call.human_display_alias().unwrap_or_default())
+        .order_by(call.order_bys().to_vec())
         .with_distinct(counts)
         .build()
         .map(Arc::new)
+}
+
+fn sort_fields(order: &[PhysicalSortExpr], schema: &Schema) -> Result<Vec<SortField>> {
+    let field = |key: &PhysicalSortExpr| {
+        Ok(SortField::new_with_options(
+            key.expr.data_type(schema)?,
+            key.options,
+        ))
+    };
+    order.iter().map(field).collect()
 }
 
 /// Differs from `plain` only in how it keeps groups.
@@ -103,6 +115,10 @@ impl AggregateUDFImpl for Compact {
         self.plain.is_nullable()
     }
 
+    fn order_sensitivity(&self) -> AggregateOrderSensitivity {
+        self.plain.order_sensitivity()
+    }
+
     fn default_value(&self, data_type: &DataType) -> Result<ScalarValue> {
         self.plain.default_value(data_type)
     }
@@ -127,10 +143,22 @@ impl AggregateUDFImpl for Compact {
         if args.is_distinct {
             return Ok(Box::new(DistinctValues::new(Arc::new(format))));
         }
-        let nulls = format.convert_columns(&[new_null_array(&self.value_type, 1)])?;
-        let null = nulls.row(0).data().into();
+        let (mut order, mut keys) = (None, Vec::new());
+        for key in args.order_bys {
+            keys.push(new_null_array(&key.expr.data_type(args.schema)?, 1));
+        }
+        let value = format.convert_columns(&[new_null_array(&self.value_type, 1)])?;
+        let mut null = First::new(&[], value.row(0).data());
+        if !keys.is_empty() {
+            let order = order.insert(RowConverter::new(sort_fields(
+                args.order_bys,
+                args.schema,
+            )?)?);
+            null = First::new(order.convert_columns(&keys)?.row(0).data(), null.value());
+        }
         Ok(Box::new(FirstValues {
             format,
+            order,
             null,
             groups: Vec::new(),
             bytes: 0,
@@ -138,18 +166,45 @@ impl AggregateUDFImpl for Compact {
     }
 }
 
-fn column<'v>(format: &RowConverter, values: impl Iterator<Item = &'v Value>) -> Result<ArrayRef> {
+fn columns<'v>(
+    format: &RowConverter,
+    rows: impl Iterator<Item = &'v [u8]>,
+) -> Result<Vec<ArrayRef>> {
     let parser = format.parser();
-    let mut columns = format.convert_rows(values.map(|it| parser.parse(it)))?;
-    Ok(columns.remove(0))
+    Ok(format.convert_rows(rows.map(|it| parser.parse(it)))?)
 }
 
-/// Its state is the value, and whether the group has had a row.
+/// Its arguments are the value and the keys of the order. Its state is those, and whether the group has had a row.
 struct FirstValues {
     format: RowConverter,
-    null: Value,
-    groups: Vec<Option<Value>>,
+    order: Option<RowConverter>,
+    null: First,
+    groups: Vec<Option<First>>,
     bytes: usize,
+}
+
+/// The keys and the value of a group's first row so far.
+#[derive(Clone)]
+struct First {
+    bytes: Value,
+    key_bytes: usize,
+}
+
+impl First {
+    fn new(key: &[u8], value: &[u8]) -> First {
+        First {
+            bytes: [key, value].concat().into(),
+            key_bytes: key.len(),
+        }
+    }
+
+    fn key(&self) -> &[u8] {
+        &self.bytes[..self.key_bytes]
+    }
+
+    fn value(&self) -> &[u8] {
+        &self.bytes[self.key_bytes..]
+    }
 }
 
 impl GroupsAccumulator for FirstValues {
@@ -161,15 +216,24 @@ impl GroupsAccumulator for FirstValues {
         group_count: usize,
     ) -> Result<()> {
         self.groups.resize(group_count, None);
-        if groups.iter().all(|group| self.groups[*group].is_some()) {
+        if self.order.is_none() && groups.iter().all(|group| self.groups[*group].is_some()) {
             return Ok(());
         }
         let encoded = self.format.convert_columns(&values[..1])?;
+        let keys = self
+            .order
+            .as_ref()
+            .map(|it| it.convert_columns(&values[1..]));
+        let keys = keys.transpose()?;
         for (row, group) in kept_rows(groups, filter) {
-            if self.groups[group].is_none() {
-                let value = encoded.row(row).data();
-                self.bytes += value.len();
-                self.groups[group] = Some(value.into());
+            let key = keys.as_ref().map_or(&[][..], |it| it.row(row).data());
+            // Of equal rows the earlier one stays, so that all columns are of one row.
+            if self.groups[group].as_ref().is_none_or(|it| key < it.key()) {
+                let first = First::new(key, encoded.row(row).data());
+                self.bytes += first.bytes.len();
+                self.bytes -= self.groups[group]
+                    .replace(first)
+                    .map_or(0, |it| it.bytes.len());
             }
         }
         Ok(())
@@ -181,15 +245,25 @@ impl GroupsAccumulator for FirstValues {
         groups: &[usize],
         group_count: usize,
     ) -> Result<()> {
-        self.update_batch(states, groups, Some(states[1].as_boolean()), group_count)
+        let (has_row, values) = states.split_last().expect("a state has columns");
+        self.update_batch(values, groups, Some(has_row.as_boolean()), group_count)
     }
 
     fn state(&mut self, emit: EmitTo) -> Result<Vec<ArrayRef>> {
         let groups = emit.take_needed(&mut self.groups);
-        self.bytes -= groups.iter().flatten().map(|it| it.len()).sum::<usize>();
-        let values = groups.iter().map(|it| it.as_ref().unwrap_or(&self.null));
+        self.bytes -= groups
+            .iter()
+            .flatten()
+            .map(|it| it.bytes.len())
+            .sum::<usize>();
+        let rows = groups.iter().map(|it| it.as_ref().unwrap_or(&self.null));
         let has_row = BooleanArray::from(Vec::from_iter(groups.iter().map(Option::is_some)));
-        Ok(vec![column(&self.format, values)?, Arc::new(has_row)])
+        let mut state = columns(&self.format, rows.clone().map(First::value))?;
+        if let Some(order) = &self.order {
+            state.extend(columns(order, rows.map(First::key))?);
+        }
+        state.push(Arc::new(has_row));
+        Ok(state)
     }
 
     fn evaluate(&mut self, emit: EmitTo) -> Result<ArrayRef> {
@@ -205,14 +279,13 @@ impl GroupsAccumulator for FirstValues {
             Some(filter) => filter.iter().map(|it| it == Some(true)).collect(),
             None => vec![true; values[0].len()],
         };
-        Ok(vec![
-            Arc::clone(&values[0]),
-            Arc::new(BooleanArray::from(has_row)),
-        ])
+        let mut state = values.to_vec();
+        state.push(Arc::new(BooleanArray::from(has_row)));
+        Ok(state)
     }
 
     fn size(&self) -> usize {
-        self.groups.capacity() * size_of::<Option<Value>>() + self.bytes
+        self.groups.capacity() * size_of::<Option<First>>() + self.bytes
     }
 }
 
@@ -284,7 +357,7 @@ impl GroupsAccumulator for DistinctValues {
 
     fn state(&mut self, emit: EmitTo) -> Result<Vec<ArrayRef>> {
         let groups = self.take(emit);
-        let values = column(&self.format, groups.iter().flatten())?;
+        let values = columns(&self.format, groups.iter().flatten().map(|it| &it[..]))?.remove(0);
         Ok(vec![Arc::new(lists(
             values,
             groups.iter().map(FxHashSet::len),
