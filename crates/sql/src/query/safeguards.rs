@@ -215,11 +215,35 @@ fn in_turn(condition: &Term) -> Result<Term> {
     let Some(pair) = pair.filter(|it| matches!(it.op(), Operator::And | Operator::Or)) else {
         return Ok(Arc::clone(condition));
     };
-    let (left, right) = (in_turn(pair.left())?, in_turn(pair.right())?);
-    if !has_call(pair.right()) {
-        return Ok(Arc::new(BinaryExpr::new(left, *pair.op(), right)));
+    let (operator, mut open, mut turns) = (*pair.op(), vec![condition], Vec::<Term>::new());
+    while let Some(term) = open.pop() {
+        if let Some(pair) = term.downcast_ref::<BinaryExpr>()
+            && *pair.op() == operator
+        {
+            open.extend([pair.right(), pair.left()]);
+        } else if let Some(last) = turns.last_mut()
+            && !has_call(term)
+        {
+            *last = Arc::new(BinaryExpr::new(
+                Arc::clone(last),
+                operator,
+                Arc::clone(term),
+            ));
+        } else {
+            turns.push(in_turn(term)?);
+        }
     }
-    let (then, otherwise) = match pair.op() {
+    by_halves(&turns, operator)
+}
+
+/// The time that DataFusion takes to make a CASE may double with each one that it is nested in. So the terms form no chain.
+fn by_halves(turns: &[Term], operator: Operator) -> Result<Term> {
+    if let [only] = turns {
+        return Ok(Arc::clone(only));
+    }
+    let (first, second) = turns.split_at(turns.len() / 2);
+    let (left, right) = (by_halves(first, operator)?, by_halves(second, operator)?);
+    let (then, otherwise) = match operator {
         Operator::And => (right, lit(false)),
         _ => (lit(true), right),
     };
