@@ -33,6 +33,12 @@ async fn estimates(world: &mut World, sql: &str) -> Vec<u32> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_join_begins_where_few_rows_are() {
     let mut world = world().await;
+    let parts = "CREATE TABLE parts (id int PRIMARY KEY, n int) PARTITION BY RANGE (id);
+        CREATE TABLE low PARTITION OF parts FOR VALUES FROM (0) TO (1000);
+        CREATE TABLE high PARTITION OF parts DEFAULT;
+        INSERT INTO parts SELECT g, g % 50 FROM generate_series(1, 2000) g";
+    world.load(parts).await;
+    let union = "(TABLE low UNION ALL TABLE high)";
     let chain = "facts f JOIN shops s ON s.id = f.k JOIN towns t ON t.id = s.k";
     for sql in [
         format!("SELECT count(*) FROM {chain} WHERE t.k LIKE '%n 7'"),
@@ -40,6 +46,10 @@ async fn a_join_begins_where_few_rows_are() {
         // As it is written, it begins with over a million pairs.
         "SELECT sum(f.id), sum(s.id) FROM facts f JOIN shops s USING (n) JOIN towns t ON t.id = f.id AND t.id = s.id".into(),
         format!("SELECT count(*), count(g.n) FROM {chain} LEFT JOIN facts g ON g.id = f.id AND g.k < 500 WHERE t.k = 'town 7'"),
+        // No condition joins the first two.
+        "SELECT count(*) FROM towns t, facts f, shops s WHERE s.id = f.k AND t.id = s.k AND t.k = 'town 7' AND NOT EXISTS (SELECT FROM towns u WHERE u.id = f.id)".into(),
+        format!("SELECT sum(p.n) FROM {chain} JOIN parts p ON p.id = f.id WHERE p.n = 7"),
+        format!("SELECT count(*) FROM {chain} JOIN {union} a ON a.id = f.id JOIN {union} b ON b.id = a.id AND b.n = 7"),
     ] {
         let expected = by_rows(&mut world, &sql).await;
         for spread in ["always", "off"] {
@@ -47,6 +57,7 @@ async fn a_join_begins_where_few_rows_are() {
         }
         let plan = world.measured(&sql).await;
         assert!(largest_join(&plan) <= 240, "{plan}");
+        assert!(!plan.contains("CrossJoin"), "{plan}");
     }
     world.end().await;
 }
@@ -148,5 +159,21 @@ async fn a_join_is_ordered_by_a_constant_of_its_probe_side() {
         let expected = by_rows(&mut world, &sql).await;
         assert_eq!(world.rows("always", &sql).await, expected, "{sql}");
     }
+    world.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_search_in_many_columns_is_planned() {
+    let mut world = World::new().await;
+    let columns = Vec::from_iter((0..40).map(|it| format!("{it} + g AS c{it}"))).join(", ");
+    world
+        .load(&format!(
+            "CREATE TABLE wide AS SELECT {columns} FROM generate_series(-50, 5) g"
+        ))
+        .await;
+    // Each term keeps the next one from dividing by zero.
+    let terms = Vec::from_iter((0..40).rev().map(|it| format!("1 / c{it} = 1"))).join(" OR ");
+    let sql = format!("SELECT count(*) FROM wide WHERE c39 = 0 OR {terms}");
+    assert_eq!(world.rows("off", &sql).await, ["41"]);
     world.end().await;
 }

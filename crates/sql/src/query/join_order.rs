@@ -97,7 +97,10 @@ impl OptimizerRule for JoinOrder {
             other => other,
         };
         if !has_product(joins) {
-            return Ok(Transformed::no(plan));
+            return match plan {
+                LogicalPlan::Filter(filter) => with_keys_below(filter),
+                other => Ok(Transformed::no(other)),
+            };
         }
         let schema = plan.schema().clone();
         let mut parts = Parts::default();
@@ -123,6 +126,48 @@ impl OptimizerRule for JoinOrder {
         }
         Ok(Transformed::yes(joined))
     }
+}
+
+/// Subqueries of WHERE have become joins between that filter and its tables. Its equalities pass those, so that the rule finds them
+/// when it comes to the tables.
+fn with_keys_below(filter: Filter) -> Result<Transformed<LogicalPlan>> {
+    use JoinType as J;
+    let (mut passed, mut tables) = (Vec::new(), &filter.input);
+    while let LogicalPlan::Join(join) = tables.as_ref()
+        && matches!(
+            join.join_type,
+            J::Left | J::LeftSemi | J::LeftAnti | J::LeftMark
+        )
+    {
+        passed.push(join);
+        tables = &join.left;
+    }
+    if !has_product(tables) {
+        return Ok(Transformed::no(LogicalPlan::Filter(filter)));
+    }
+    let may_be_key = |term: &Expr| {
+        let columns = term.column_refs();
+        matches!(term, Expr::BinaryExpr(it) if it.op == Operator::Eq)
+            && !term.is_volatile()
+            && columns.len() > 1
+            && columns.iter().all(|it| tables.schema().has_column(it))
+    };
+    let terms = split_conjunction_owned(filter.predicate.clone());
+    let (keys, rest): (Vec<_>, Vec<_>) = terms.into_iter().partition(may_be_key);
+    let Some(keys) = conjunction(keys) else {
+        return Ok(Transformed::no(LogicalPlan::Filter(filter)));
+    };
+    let mut plan = LogicalPlan::Filter(Filter::try_new(keys, Arc::clone(tables))?);
+    for join in passed.into_iter().rev() {
+        plan = LogicalPlan::Join(Join {
+            left: Arc::new(plan),
+            ..join.clone()
+        });
+    }
+    if let Some(rest) = conjunction(rest) {
+        plan = LogicalPlan::Filter(Filter::try_new(rest, Arc::new(plan))?);
+    }
+    Ok(Transformed::yes(plan))
 }
 
 /// Whether a join may be taken apart: then its keys are plain equalities.

@@ -8,6 +8,7 @@ use super::provider::{ROW_KEY, TableData, arrow_schema};
 use super::statement::Statement;
 use crate::arrow_bridge::{field, scalar_value, sql_type_of};
 use crate::catalog::descriptor::Table;
+use crate::context::StatementContext;
 use crate::direct::derived::Definitions;
 use crate::direct::{Input, Scalar};
 use crate::pruning::{Family, Pruning};
@@ -19,8 +20,8 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema, Result as DfResult, TableReference};
 use datafusion::datasource::{DefaultTableSource, provider_as_source};
 use datafusion::logical_expr::{
-    Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, TableProviderFilterPushDown, TableSource,
-    TableType, Union,
+    Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, TableProviderFilterPushDown, TableScan,
+    TableSource, TableType, Union,
 };
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::{Column as PhysicalColumn, Literal};
@@ -55,6 +56,18 @@ pub(crate) fn family_of(source: &Arc<dyn TableSource>) -> Option<&Arc<Family>> {
 
 pub(super) fn definitions_of(source: &Arc<dyn TableSource>) -> Option<&Definitions> {
     Some(&data_of(source)?.definitions)
+}
+
+/// Those that its conditions leave; none if it is no scan of a family.
+pub(super) fn leaves_read_by(
+    scan: &TableScan,
+    context: &StatementContext,
+) -> DfResult<Vec<Arc<Table>>> {
+    let Some(data) = data_of(&scan.source) else {
+        return Ok(Vec::new());
+    };
+    let pruning = data.pruning(&scan.filters)?;
+    Ok(pruning.select(&[], context).leaves().cloned().collect())
 }
 
 fn data_of(source: &Arc<dyn TableSource>) -> Option<&FamilyData> {

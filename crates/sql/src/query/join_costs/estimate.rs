@@ -1,13 +1,12 @@
 //! How many rows a step of DataFusion gives. Where little is known, it errs towards more.
 
 use super::feedback::Scans;
+use super::origin::Origin;
 use super::{Plan, Term};
-use crate::arrow_bridge::array_from_datums;
 use crate::cross_shard::SpreadExec;
 use crate::query::scan::{ScanExec, Scanned};
-use crate::statistics::{ColumnStatistics, Statistics, TableStatistics};
+use crate::statistics::Statistics;
 use crate::walk::Walk;
-use datafusion::arrow::array::{AsArray, RecordBatch};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::common::{JoinType, Result};
@@ -22,7 +21,6 @@ use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::union::UnionExec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use types::{Datum, SqlType};
 
 /// The share of rows that a condition keeps of which nothing is known.
 const UNKNOWN_SHARE: f64 = 0.5;
@@ -44,16 +42,6 @@ pub(super) struct Estimate {
     pub scans: Scans,
     /// `None`: it is computed, or has no statistics.
     pub columns: Vec<Option<Origin>>,
-}
-
-/// The column of a table whose values a step passes on.
-#[derive(Clone)]
-pub(super) struct Origin {
-    table: Arc<TableStatistics>,
-    position: usize,
-    sql_type: SqlType,
-    /// Values that the conditions on this column leave.
-    distinct: f64,
 }
 
 /// What the step reads, if it is the scan of a table.
@@ -92,12 +80,15 @@ impl Estimate {
             let all = inputs[0].joined(&inputs[1], join.on(), *join.join_type())?;
             projected(all, join.projection.as_deref())
         } else if step.is::<UnionExec>() {
+            let column = |at: usize| {
+                Origin::of_union(inputs.iter().map(|it| (it.columns[at].as_ref(), it.rows)))
+            };
             Estimate {
                 rows: inputs.iter().map(|it| it.rows).sum(),
                 most_rows: inputs.iter().map(|it| it.most_rows).sum(),
                 table_rows: inputs.iter().map(|it| it.table_rows).sum(),
                 scans: inputs.iter().map(|it| it.scans).reduce(Scans::and)?,
-                columns: vec![None; step.schema().fields().len()],
+                columns: (0..step.schema().fields().len()).map(column).collect(),
             }
         } else {
             return None;
@@ -108,12 +99,7 @@ impl Estimate {
         let known = statistics.at_hand(scan.table);
         let origin = |position: &Option<usize>| {
             let (table, position) = known.clone().zip(*position)?;
-            Some(Origin {
-                distinct: table.columns.get(position)?.as_ref()?.distinct.max(1.0),
-                sql_type: scan.table.columns[position].sql_type.clone(),
-                table,
-                position,
-            })
+            Origin::new(table, position, &scan.table.columns[position].sql_type)
         };
         // The conditions that narrow a scan stand in the filter above it, too.
         let all_rows = known
@@ -144,10 +130,7 @@ impl Estimate {
 
     /// In a hash table.
     fn row_bytes(&self) -> f64 {
-        let bytes = |it: &Option<Origin>| {
-            it.as_ref()
-                .map_or(UNKNOWN_VALUE_BYTES, |it| it.values().width)
-        };
+        let bytes = |it: &Option<Origin>| it.as_ref().map_or(UNKNOWN_VALUE_BYTES, |it| it.width);
         (ENTRY_BYTES + self.columns.iter().map(bytes).sum::<usize>()) as f64
     }
 
@@ -170,11 +153,7 @@ impl Estimate {
 
     /// The greatest share of its rows that agree in these keys.
     pub fn share_of_one<'k>(&self, keys: impl Iterator<Item = &'k Term>) -> f64 {
-        let share = |it: &Origin| {
-            it.top_share()
-                .max(it.values().null_share)
-                .max(1.0 / it.all_distinct())
-        };
+        let share = |it: &Origin| it.top_share.max(it.null_share).max(1.0 / it.all_distinct);
         keys.filter_map(|key| self.origin(key).map(share))
             .fold(1.0, f64::min)
     }
@@ -234,7 +213,7 @@ impl Estimate {
         let pairs = self.rows * right.rows * self.share_of_pairs(right, on, |it| it.distinct)?;
         let most_pairs = self.most_rows
             * right.most_rows
-            * self.share_of_pairs(right, on, Origin::all_distinct)?;
+            * self.share_of_pairs(right, on, |it| it.all_distinct)?;
         let (ours, theirs) = (&self.columns[..], &right.columns[..]);
         let (rows, columns): (f64, [&[Option<Origin>]; 2]) = match kind {
             JoinType::Inner => (pairs, [ours, theirs]),
@@ -276,54 +255,17 @@ impl Estimate {
             let known = sides.into_iter().flatten();
             table_rows = known
                 .clone()
-                .fold(table_rows, |least, it| least.min(it.table.rows));
+                .fold(table_rows, |least, it| least.min(it.table_rows));
             // Both sides may have the same most common value.
             let skew: f64 = sides
                 .iter()
-                .map(|it| it.map_or(0.0, Origin::top_share))
+                .map(|it| it.map_or(0.0, |it| it.top_share))
                 .product();
             let even = known.map(|it| 1.0 / distinct(it)).reduce(f64::min);
             shares.extend(even.map(|even| even.max(skew)));
         }
         let best = shares.iter().copied().reduce(f64::min)?;
         Some(best.min(shares.iter().product::<f64>().max(1.0 / table_rows)))
-    }
-}
-
-impl Origin {
-    fn values(&self) -> &ColumnStatistics {
-        let values = self.table.columns[self.position].as_ref();
-        values.expect("an origin is made of a column with statistics")
-    }
-
-    fn all_distinct(&self) -> f64 {
-        self.values().distinct.max(1.0)
-    }
-
-    fn top_share(&self) -> f64 {
-        self.values().common.first().map_or(0.0, |it| it.1)
-    }
-
-    /// The share of rows that meet a condition on this column alone. It is tried on the common values and the histogram's bounds.
-    fn keep(&mut self, condition: &Term) -> Option<f64> {
-        let values = self.values();
-        let bound_share = values.uncommon_share() / values.histogram.len().max(1) as f64;
-        let samples = (values.common.iter().map(|(value, share)| (value, *share)))
-            .chain(values.histogram.iter().map(|bound| (bound, bound_share)))
-            .chain([(&Datum::Null, values.null_share)]);
-        let array = array_from_datums(samples.clone().map(|it| it.0), &self.sql_type).ok()?;
-        let batch = RecordBatch::try_from_iter([("sample", array)]).ok()?;
-        let met = renumbered(condition, |_| 0).ok()?.evaluate(&batch).ok()?;
-        let met = met.into_array(batch.num_rows()).ok()?;
-        let kept = samples
-            .zip(met.as_boolean_opt()?)
-            .filter(|(_, met)| *met == Some(true));
-        let share = kept
-            .map(|((_, share), _)| share)
-            .sum::<f64>()
-            .max(bound_share / 2.0);
-        self.distinct = (self.distinct * share).max(1.0);
-        Some(share)
     }
 }
 

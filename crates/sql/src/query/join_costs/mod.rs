@@ -10,11 +10,13 @@ mod counting;
 mod estimate;
 mod feedback;
 mod graph;
+mod origin;
 
 pub(super) use counting::CountSides;
 pub(super) use estimate::scanned;
 pub(crate) use feedback::{CountedRows, Mark};
 
+use super::partitions::leaves_read_by;
 use super::provider::table_of;
 use super::scan::MIN_PARTITION_ROWS;
 use super::statement::Statement;
@@ -26,10 +28,12 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::joins::{HashJoinExec, PartitionMode};
+use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::{ExecutionPlan, replace_children_if_necessary};
 use estimate::Estimate;
 use feedback::Feedback;
 use graph::Graph;
+use origin::SAMPLED_PARTS;
 use std::cell::Cell;
 use std::sync::Arc;
 
@@ -43,29 +47,52 @@ const MAX_JOINS: usize = 40;
 const LARGE_ROWS: f64 = MIN_PARTITION_ROWS as f64;
 /// The most rows of a build side that all partitions share. One thread builds it, and the probe side need not be partitioned.
 const SHARED_ROWS: f64 = 200_000.0;
-/// A shared build side cannot go to disk. So it must fit into this part (1/n) of the memory even if no condition drops a row.
+/// On disk, a shared build side is joined by one thread. So it must fit into this part (1/n) of the memory even if no condition drops a row.
 /// So must those of a plan together, as they are estimated.
 const SHARED_MEMORY_PART: f64 = 8.0;
 
 /// Reads the statistics that a [`Chooser`] will want for this plan, unless the node has them.
 pub(super) async fn load_statistics(plan: &LogicalPlan, options: &ConfigOptions) -> Result<()> {
+    let Ok(context) = Statement::of(options) else {
+        return Ok(());
+    };
     let (mut tables, mut joins) = (Vec::new(), 0);
     plan.apply_throughout(|node| {
         match node {
-            LogicalPlan::TableScan(scan) => tables.extend(table_of(&scan.source).cloned()),
+            LogicalPlan::TableScan(scan) => {
+                tables.extend(table_of(&scan.source).cloned());
+                // A join is met before its inputs.
+                if joins > 0 {
+                    let leaves = leaves_read_by(scan, context)?;
+                    let step = leaves.len().div_ceil(SAMPLED_PARTS).max(1);
+                    tables.extend(leaves.into_iter().step_by(step));
+                }
+            }
             LogicalPlan::Join(_) => joins += 1,
             _ => {}
         }
         Ok(TreeNodeRecursion::Continue)
     })?;
     if (1..=MAX_JOINS).contains(&joins)
-        && let Ok(context) = Statement::of(options)
         && let Ok((instance, _)) = context.effects.session()
     {
         let statistics = &instance.runtime.statistics;
         statistics.of_tables(&tables, context, false).await;
     }
     Ok(())
+}
+
+/// What a scan reads, or all those of a union.
+fn table_rows(step: &Plan) -> Result<usize> {
+    let mut rows = 0;
+    step.apply(|below| {
+        rows += scanned(below).map_or(0, |it| it.rows);
+        Ok(match step.is::<UnionExec>() {
+            true => TreeNodeRecursion::Continue,
+            false => TreeNodeRecursion::Stop,
+        })
+    })?;
+    Ok(rows)
 }
 
 /// See the module.
@@ -84,7 +111,7 @@ impl Chooser {
         let (mut joins, mut is_large) = (0, false);
         plan.apply(|node| {
             joins += usize::from(node.is::<HashJoinExec>());
-            is_large |= scanned(node).is_some_and(|it| it.rows as f64 >= LARGE_ROWS);
+            is_large |= table_rows(node)? as f64 >= LARGE_ROWS;
             Ok(TreeNodeRecursion::Continue)
         })?;
         if !is_large || !(1..=MAX_JOINS).contains(&joins) {
@@ -159,7 +186,7 @@ impl Chooser {
         Ok((plan, estimate))
     }
 
-    /// The smaller side is built. But the rows of one key cannot go to disk: a side that may have too many gives way to one that fits.
+    /// The smaller side is built. But the rows of one key are slow on disk: a side that may have too many gives way to one that fits.
     fn builds_right(&self, [left, right]: [Side<'_>; 2], on: &[(Term, Term)]) -> bool {
         let left_share = left.1.share_of_one(on.iter().map(|it| &it.0));
         let right_share = right.1.share_of_one(on.iter().map(|it| &it.1));

@@ -49,6 +49,7 @@ use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::recursive_query::RecursiveQueryExec;
 use datafusion::physical_plan::repartition::RepartitionExec;
+use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::{
     ExecutionPlan, ExecutionPlanProperties, replace_children_if_necessary,
 };
@@ -190,6 +191,11 @@ fn origins(plan: &Plan, column: usize) -> Result<Vec<(usize, usize)>> {
     }
     if let Some(join) = plan.downcast_ref::<HashJoinExec>() {
         return Ok(join_origins(join, column));
+    }
+    if plan.is::<UnionExec>() {
+        return Ok(Vec::from_iter(
+            (0..plan.children().len()).map(|it| (it, column)),
+        ));
     }
     let origin = if let Some(filter) = plan.downcast_ref::<FilterExec>() {
         Some(filter.projection().as_ref().map_or(column, |it| it[column]))
