@@ -1,6 +1,6 @@
 //! How many rows an access path reads in one execution.
 
-use super::access::{AccessPath, KeyBound, List, Locator};
+use super::access::{AccessPath, List, Locator};
 use super::scalar::Scalar;
 use crate::context::StatementContext;
 use crate::statistics::{ColumnStatistics, TableStatistics};
@@ -72,15 +72,9 @@ impl AccessPath {
                 Some(1.0)
             }
             Locator::Range { lower, upper, .. } => next.and_then(|column| {
-                let below = |bounds: &[KeyBound], open| {
-                    bounds
-                        .first()
-                        .map_or(Some(open), |it| column.share_below(&known(&it.value)?))
-                };
-                Some(
-                    (below(upper, 1.0 - column.null_share)? - below(lower, 0.0)?).max(0.0)
-                        + 1.0 / column.distinct.max(1.0),
-                )
+                let ends =
+                    [lower, upper].map(|side| side.first().map(|it| (&it.value, it.inclusive)));
+                column.range_share(ends, known)
             }),
             Locator::Points {
                 list: List::Values(values),

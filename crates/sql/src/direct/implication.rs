@@ -433,7 +433,7 @@ fn parts_of(scalar: &Scalar) -> (Vec<&Scalar>, bool) {
 }
 
 /// Whether they are the same for any parameters.
-pub(super) fn is_written_alike(a: &Scalar, b: &Scalar) -> bool {
+pub(crate) fn is_written_alike(a: &Scalar, b: &Scalar) -> bool {
     match (a, b) {
         (Scalar::Parameter(a), Scalar::Parameter(b)) => a == b,
         (Scalar::Field(a, own), Scalar::Field(b, other)) => (a, own) == (b, other),

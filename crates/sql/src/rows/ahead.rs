@@ -10,7 +10,7 @@ use crate::table_codec::Spans;
 use types::{Datum, SqlType};
 
 impl Plan {
-    /// `None` unless it consists of scans of ordinary tables, joins and steps, without subqueries.
+    /// `None` unless it consists of scans of ordinary tables, joins, unions and steps, without subqueries.
     pub(super) fn spans_ahead(&self, params: &[Datum], ctx: &StatementContext) -> Option<Spans> {
         let params = params.get(..self.parameters)?;
         let mut scans = Vec::new();
@@ -52,7 +52,7 @@ fn is_same_if_equal(sql_type: &SqlType) -> bool {
 }
 
 impl Node {
-    /// The outer ones first, each with whether a left join may put NULLs in place of its rows. Returns the number of nodes. `None`: one has another source of rows.
+    /// The outer ones first, each with whether a left join or a union may put other rows in place of its own. Returns the number of nodes. `None`: one has another source of rows.
     fn collect_scans<'p>(
         &'p self,
         may_be_null: bool,
@@ -71,6 +71,13 @@ impl Node {
             } => {
                 outer.collect_scans(may_be_null, scans)?
                     + inner.collect_scans(may_be_null || *is_left, scans)?
+            }
+            // What all rows of one part have, those of another may not.
+            Operator::Union(parts, _) => {
+                let nodes = parts
+                    .iter()
+                    .map(|(part, _)| part.collect_scans(true, scans));
+                nodes.sum::<Option<usize>>()?
             }
             _ => return None,
         };

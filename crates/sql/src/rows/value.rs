@@ -24,6 +24,8 @@ pub struct Value {
     pub is_hashable: bool,
     /// Another condition has been derived from it, by which the rows are estimated.
     pub is_counted: bool,
+    /// It is such a derived one, which DataFusion does not have.
+    pub is_implied: bool,
     /// It has a call that [acts](super::stages::acts), outside of its subqueries.
     pub acts: bool,
 }
@@ -109,7 +111,22 @@ impl Value {
             work,
             is_hashable: false,
             is_counted: false,
+            is_implied: false,
         }
+    }
+
+    /// The conditions that this one implies for indexes, and then itself. `is_fixed`: whether a value is known before the rows are read.
+    pub fn with_implied(mut self, is_fixed: &dyn Fn(&Scalar) -> bool) -> Conditions {
+        if !self.subqueries.is_empty() {
+            return vec![Arc::new(self)];
+        }
+        let terms = crate::direct::implied::terms(&self.scalar, is_fixed);
+        self.is_counted = !terms.is_empty();
+        let implied = terms.into_iter().map(|it| Value {
+            is_implied: true,
+            ..Value::new(it, Vec::new())
+        });
+        implied.chain([self]).map(Arc::new).collect()
     }
 
     /// `slot = other`, where both hash alike.
@@ -135,6 +152,7 @@ impl Value {
         };
         Value {
             is_hashable: self.is_hashable,
+            is_implied: self.is_implied,
             ..Value::new(with_slots(&self.scalar, in_part), Vec::new())
         }
     }

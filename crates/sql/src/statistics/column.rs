@@ -5,6 +5,8 @@ use types::{Datum, SqlType};
 
 /// Most common values, and buckets of a histogram: PostgreSQL's `default_statistics_target`.
 const TARGET: usize = 100;
+/// A range has the rows of one more value than the sample shows, of at least so many values.
+const RANGE_DISTINCT: f64 = 200.0;
 
 /// Values are stored and shown as text.
 #[derive(Serialize, Deserialize)]
@@ -137,24 +139,46 @@ impl ColumnStatistics {
         }
     }
 
-    /// The share of rows with a lesser one.
-    pub fn share_below(&self, value: &Datum) -> Option<f64> {
+    /// The same for the value that most rows have.
+    pub fn largest_share(&self) -> f64 {
+        let even = (1.0 - self.null_share) / self.distinct.max(1.0);
+        self.common.first().map_or(even, |(_, share)| *share)
+    }
+
+    /// The share of rows within a lower and an upper bound, each with whether it is inclusive. `known` gives a bound's value.
+    pub fn range_share<B>(
+        &self,
+        [low, high]: [Option<(B, bool)>; 2],
+        known: impl Fn(B) -> Option<Datum>,
+    ) -> Option<f64> {
+        let before = match low {
+            Some((bound, inclusive)) => self.share_below(&known(bound)?, !inclusive)?,
+            None => 0.0,
+        };
+        let until = match high {
+            Some((bound, inclusive)) => self.share_below(&known(bound)?, inclusive)?,
+            None => 1.0 - self.null_share,
+        };
+        Some((until - before).max(0.0) + 1.0 / self.distinct.max(RANGE_DISTINCT))
+    }
+
+    /// The share of rows with a lesser value. `or_equal`: and with this one, if it is common.
+    fn share_below(&self, value: &Datum, or_equal: bool) -> Option<f64> {
         // A text may be compared in another order than that of the histogram, whose bounds are a sample all the same.
         let collation = match value {
             Datum::Packed(own) => own.kind.collation,
             _ => None,
         };
-        let is_below = |other: &Datum| match (other.any_text().zip(value.as_str()), collation) {
-            (Some((a, b)), Some(collation)) => {
-                collation.compare(a.as_bytes(), b.as_bytes()).is_lt()
-            }
-            (Some((a, b)), None) => a < b,
-            (None, _) => other.compare(value).is_lt(),
+        let order = |other: &Datum| match (other.any_text().zip(value.as_str()), collation) {
+            (Some((a, b)), Some(collation)) => collation.compare(a.as_bytes(), b.as_bytes()),
+            (Some((a, b)), None) => a.cmp(b),
+            (None, _) => other.compare(value),
         };
+        let is_below = |other: &Datum| order(other).is_lt();
         let common: f64 = self
             .common
             .iter()
-            .filter(|(common, _)| is_below(common))
+            .filter(|(common, _)| is_below(common) || or_equal && order(common).is_eq())
             .map(|(_, share)| share)
             .sum();
         let bounds = &self.histogram;

@@ -7,8 +7,8 @@ use super::Bound;
 use super::expressions::hash_alike;
 use super::guards::guarded;
 use super::volatile::REPEATED;
+use crate::direct::Scalar;
 use crate::direct::folding::may_fold;
-use crate::direct::{Scalar, implied};
 use crate::query::nested::contains_subquery;
 use crate::rows::optimize::Demand;
 use crate::rows::plan::Step;
@@ -147,17 +147,8 @@ impl Planner<'_> {
                 volatile.push(Arc::new(written));
                 continue;
             }
-            for mut value in self.folded(written) {
-                if value.subqueries.is_empty() {
-                    let implied = implied::terms(&value.scalar, &is_fixed);
-                    value.is_counted = !implied.is_empty();
-                    all.extend(
-                        implied
-                            .into_iter()
-                            .map(|it| Arc::new(Value::new(it, Vec::new()))),
-                    );
-                }
-                all.push(Arc::new(value));
+            for value in self.folded(written) {
+                all.extend(value.with_implied(&is_fixed));
             }
         }
         Ok(all)

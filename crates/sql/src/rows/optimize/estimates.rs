@@ -27,6 +27,9 @@ const LIST_SAMPLE: usize = 32;
 /// No estimate is zero, so that they can be divided by.
 const LEAST_SHARE: f64 = 1e-12;
 
+/// The lower and the upper bound of a column, each with whether it is inclusive.
+type Ends<'s> = [Option<(&'s Scalar, bool)>; 2];
+
 /// The rows that a condition chooses among.
 pub(super) struct Among<'a> {
     pub slots: &'a Range<Slot>,
@@ -61,15 +64,15 @@ impl Planner<'_> {
         terms: &mut dyn Iterator<Item = &Scalar>,
         among: &Among<'_>,
     ) -> f64 {
-        let mut bounds: BTreeMap<Slot, [Option<&Scalar>; 2]> = BTreeMap::new();
+        let mut bounds: BTreeMap<Slot, Ends<'_>> = BTreeMap::new();
         let mut share = 1.0;
         for term in terms {
             match (compared(term, among), term) {
-                (Some((slot, Comparison::Gt | Comparison::GtEq, low)), _) => {
-                    bounds.entry(slot).or_default()[0] = Some(low)
+                (Some((slot, side @ (Comparison::Gt | Comparison::GtEq), low)), _) => {
+                    bounds.entry(slot).or_default()[0] = Some((low, side == Comparison::GtEq))
                 }
-                (Some((slot, Comparison::Lt | Comparison::LtEq, high)), _) => {
-                    bounds.entry(slot).or_default()[1] = Some(high)
+                (Some((slot, side @ (Comparison::Lt | Comparison::LtEq), high)), _) => {
+                    bounds.entry(slot).or_default()[1] = Some((high, side == Comparison::LtEq))
                 }
                 (Some((slot, Comparison::Eq, other)), _) => {
                     share *= self.equal_share(slot, other, among)
@@ -87,7 +90,9 @@ impl Planner<'_> {
                         ..
                     },
                 ) => match plain_column(operand) {
-                    Some(slot) => drop(bounds.insert(slot, [Some(low), Some(high)])),
+                    Some(slot) => {
+                        bounds.insert(slot, [low, high].map(|it| Some((&**it, true))));
+                    }
                     None => share *= RANGE_SHARE,
                 },
                 (None, other) => {
@@ -101,7 +106,8 @@ impl Planner<'_> {
         bounds.into_iter().fold(share, |share, (slot, ends)| {
             share
                 * self
-                    .range_share(slot, ends)
+                    .column(slot)
+                    .and_then(|column| column.range_share(ends, |it| self.known(it)))
                     .unwrap_or(if ends.iter().all(Option::is_some) {
                         RANGE_SHARE
                     } else {
@@ -186,17 +192,6 @@ impl Planner<'_> {
         }
     }
 
-    fn range_share(&self, slot: Slot, [low, high]: [Option<&Scalar>; 2]) -> Option<f64> {
-        let column = self.column(slot)?;
-        let below = |end: Option<&Scalar>, open| {
-            end.map_or(Some(open), |end| column.share_below(&self.known(end)?))
-        };
-        Some(
-            (below(high, 1.0 - column.null_share)? - below(low, 0.0)?).max(0.0)
-                + 1.0 / column.distinct.max(UNKNOWN_DISTINCT),
-        )
-    }
-
     /// How many combinations of these slots are among so many rows that meet the conditions.
     pub(super) fn groups(
         &self,
@@ -255,7 +250,7 @@ impl Planner<'_> {
         count().unwrap_or(UNKNOWN_ELEMENTS).max(1.0)
     }
 
-    fn column(&self, slot: Slot) -> Option<&ColumnStatistics> {
+    pub(super) fn column(&self, slot: Slot) -> Option<&ColumnStatistics> {
         match &self.made.origins[slot] {
             Origin::Table(statistics, position) => statistics.columns.get(*position)?.as_ref(),
             _ => None,

@@ -12,6 +12,7 @@ mod nearest;
 mod partitions;
 mod scans;
 mod steps;
+mod ties;
 mod windows;
 
 use super::cost::{self, Estimate};

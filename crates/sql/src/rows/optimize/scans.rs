@@ -129,17 +129,8 @@ impl Planner<'_> {
             let share = (matches / estimate.rows)
                 .min(1.0)
                 .max(self.selectivity(&rest, relation, all).min(most));
-            if path.access == Access::Primary
-                && path.partitions.is_none()
-                && read.is_none()
-                && bounds.iter().all(|it| {
-                    it.reads.iter().all(|slot| own.contains(slot)) && it.subqueries.is_empty()
-                })
-            {
-                self.made
-                    .batch_rows
-                    .entry(own.start)
-                    .and_modify(|rows| *rows = rows.min(estimate.rows));
+            if path.access == Access::Primary && path.partitions.is_none() && read.is_none() {
+                self.narrow_batches(relation, &bounds, estimate.rows, all);
             }
             let before = bounds.iter().fold(
                 Estimate {
@@ -167,10 +158,37 @@ impl Planner<'_> {
         }
         let totals = nodes.iter().flatten().map(|it| it.estimate.total());
         let work = totals.fold(f64::INFINITY, f64::min);
-        if demand.order.is_empty() && work >= SHORT_SCAN {
-            nodes.push(self.by_alternatives(relation, conditions, demand, work));
+        // DataFusion takes no condition apart: it reads as much, whatever keys the parts have.
+        let batch_rows = self.made.batch_rows[&own.start];
+        if work >= SHORT_SCAN {
+            if demand.order.is_empty() {
+                nodes.push(self.by_alternatives(relation, conditions, demand, work));
+            } else if let Some(node) = self.with_ties_apart(relation, all, conditions, demand) {
+                // The estimates of the others know nothing of the rows that they pass over.
+                nodes = vec![Some(node)];
+            }
         }
+        self.made.batch_rows.insert(own.start, batch_rows);
         demand.cheapest(nodes)
+    }
+
+    /// Notes what DataFusion reads of `all` rows, of which so many are `within` bounds of the primary key. Lists and implied bounds do not narrow its scans.
+    fn narrow_batches(&mut self, table: &Relation, bounds: &[Arc<Value>], within: f64, all: f64) {
+        let is_constant = |it: &Arc<Value>| {
+            it.reads.iter().all(|slot| table.slots.contains(slot)) && it.subqueries.is_empty()
+        };
+        if !bounds.iter().all(is_constant) {
+            return;
+        }
+        let (unused, used) = split(bounds, |it| {
+            it.is_implied || matches!(it.scalar, Scalar::InList { .. } | Scalar::Call { .. })
+        });
+        let read = match unused.is_empty() {
+            true => within,
+            false => all * self.selectivity(&used, table, all),
+        };
+        let entry = self.made.batch_rows.entry(table.slots.start);
+        entry.and_modify(|rows| *rows = rows.min(read));
     }
 
     /// `a = 1 OR b = 2` as the rows with `a = 1`, and then the others with `b = 2`, each by its own index. `work`: of the best other way.
