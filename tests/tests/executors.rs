@@ -107,6 +107,18 @@ const WITH_ROUTINES: &[&str] = &[
     "SELECT x.a, [half|below](x.b) b FROM @ x WHERE ?x AND EXISTS (SELECT 1 FROM @ y WHERE y.a = x.b) ORDER BY 1, 2 LIMIT # + 1",
 ];
 
+/// Locks and changes with joins. A row that several others match gets none of their values: any would be right.
+const CHANGES: &[&str] = &[
+    "SELECT x.a, x.b, y.b FROM [keyed|indexed|heap|pairs] x [|LEFT] JOIN @ y ON x.[a|b] = y.a [|WHERE ?x|WHERE ?y] \
+     [|ORDER BY 1, 2, 3 LIMIT # + 1] FOR [UPDATE|SHARE] OF x [|SKIP LOCKED|NOWAIT]",
+    "SELECT x.a, y.b FROM keyed x JOIN [indexed|heap|pairs] y ON x.[a|b] = y.a WHERE [|NOT] EXISTS (SELECT FROM @ z WHERE z.a = y.b) FOR UPDATE [|SKIP LOCKED]",
+    "UPDATE [keyed|indexed|heap] x SET b = x.b + # FROM @ y WHERE x.[a|b] [=|=|<] y.a [|AND ?x|AND ?y] RETURNING x.a, x.b",
+    "UPDATE [keyed|indexed|heap] x SET b = y.b FROM (SELECT z.a, max(z.b) b FROM @ z GROUP BY 1) y WHERE x.[a|b] = y.a RETURNING x.a, x.b, y.a",
+    "DELETE FROM [keyed|indexed|heap|pairs] x USING @ y [|LEFT] JOIN keyed z ON z.a = y.b WHERE x.[a|b] = [y|z].a [|AND ?x|AND ?z] RETURNING x.a, x.b",
+    "DELETE FROM [keyed|indexed|heap|pairs] x WHERE [EXISTS|NOT EXISTS|x.b IN] (SELECT y.b FROM @ y WHERE y.a = x.a) RETURNING x.a, x.b",
+    "INSERT INTO [heap|indexed|pairs] (a, b) SELECT x.a, y.b FROM @ x [|LEFT] JOIN @ y ON x.b = y.a WHERE ?x ON CONFLICT DO NOTHING RETURNING a, b",
+];
+
 const CONDITIONS: &[&str] = &[
     "t.[a|b] [=|=|<>|<|>=] #",
     "t.[a|b] IS [|NOT] NULL",
@@ -150,9 +162,17 @@ impl Generator {
 }
 
 async fn rows(client: &mut Client, executor: &str, sql: &str) -> Result<Vec<String>, String> {
+    let changes = sql.contains("RETURNING");
+    if changes {
+        client.run("BEGIN").await.unwrap();
+    }
     let sql = format!("SET phantom.executor = '{executor}'; {sql}");
     let answer = tokio::time::timeout(PATIENCE, client.run(&sql)).await;
-    match answer.unwrap_or_else(|_| panic!("it hangs: {sql}")) {
+    let answer = answer.unwrap_or_else(|_| panic!("it hangs: {sql}"));
+    if changes {
+        client.run("ROLLBACK").await.unwrap();
+    }
+    match answer {
         Ok(DBOutput::Rows { rows, .. }) => {
             let mut rows: Vec<String> = rows.iter().map(|row| row.join(" ")).collect();
             rows.sort();
@@ -205,6 +225,11 @@ async fn limited_unions_and_distinct_json_give_the_same_rows() {
 async fn bodies_give_the_rows_of_their_calls() {
     let tables = format!("{TABLES}; {FUNCTIONS}");
     compare(&tables, WITH_FUNCTIONS, SEEDS / 4, "Executor: rows").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn both_lock_and_change_the_same_rows() {
+    compare(TABLES, CHANGES, SEEDS / 5, "Executor: rows").await;
 }
 
 /// `mark`: what EXPLAIN says where the row executor takes part.
