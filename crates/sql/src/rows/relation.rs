@@ -1,5 +1,6 @@
 //! What a query asks for, before it is decided how: the optimiser's input.
 
+use super::optimize::memo::Memo;
 use super::plan::{Order, Source, Step};
 use super::value::{Conditions, Slot};
 use crate::direct::derived::Definitions;
@@ -16,6 +17,7 @@ pub struct Relation {
     pub reads: Vec<Slot>,
     /// One of its steps has a call that [acts](super::stages::acts).
     pub acts: bool,
+    pub memo: Memo,
 }
 
 pub enum Kind {
@@ -121,6 +123,7 @@ impl Relation {
             slots,
             reads,
             acts,
+            memo: Memo::default(),
         }
     }
 }

@@ -6,7 +6,7 @@ use crate::walk::{Walk, WalkPlan};
 use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::common::{Column, DFSchema, Result as DfResult};
 use datafusion::logical_expr::{Expr, LogicalPlan, Subquery};
-use std::collections::BTreeSet;
+use std::sync::Arc;
 use types::{Error, SqlState};
 
 /// DataFusion's check of a plan takes twice as long with each level of subqueries, and cannot be canceled: 0.1 s at this depth.
@@ -14,10 +14,10 @@ const MAX_DEPTH: usize = 13;
 
 /// What a plan takes from the queries around it, each once.
 pub(crate) fn free_references(plan: &LogicalPlan) -> Vec<Expr> {
-    let mut own: BTreeSet<Column> = BTreeSet::new();
+    let mut schemas = Vec::new();
     let mut found: Vec<Expr> = Vec::new();
     let walked = plan.apply_throughout(|node| {
-        own.extend(node.schema().columns());
+        schemas.push(Arc::clone(node.schema()));
         node.apply_to_expressions(|expr| {
             expr.apply(|e| {
                 if matches!(e, Expr::OuterReferenceColumn(..)) && !found.contains(e) {
@@ -28,7 +28,11 @@ pub(crate) fn free_references(plan: &LogicalPlan) -> Vec<Expr> {
         })
     });
     debug_assert!(walked.is_ok(), "the walk itself cannot fail");
-    found.retain(|e| matches!(e, Expr::OuterReferenceColumn(_, c) if !own.contains(c)));
+    let is_own = |column: &Column| {
+        let mut all = schemas.iter().flat_map(|it| it.iter());
+        all.any(|(of, field)| *field.name() == column.name && of == column.relation.as_ref())
+    };
+    found.retain(|e| matches!(e, Expr::OuterReferenceColumn(_, c) if !is_own(c)));
     found
 }
 

@@ -8,6 +8,7 @@ mod derived;
 pub mod direct;
 mod estimates;
 mod joins;
+pub mod memo;
 mod nearest;
 mod partitions;
 mod scans;
@@ -25,6 +26,8 @@ use types::Datum;
 
 /// Planning gives up after so many: some tens of milliseconds.
 const MAX_ALTERNATIVES: usize = 20_000;
+/// A search of fewer would lose more by copying nodes into a [`memo::Memo`] than it gains.
+const ALTERNATIVES_WITHOUT_MEMO: usize = 200;
 
 /// How the rows will be used.
 #[derive(Clone, Copy)]
@@ -107,6 +110,19 @@ impl Planner<'_> {
         if self.made.alternatives > MAX_ALTERNATIVES {
             return None;
         }
+        if self.made.alternatives <= ALTERNATIVES_WITHOUT_MEMO {
+            return self.best_anew(relation, conditions, demand);
+        }
+        let search = || self.best_anew(relation, conditions, demand);
+        relation.memo.best(conditions, demand, search)
+    }
+
+    fn best_anew(
+        &mut self,
+        relation: &Relation,
+        conditions: &[Arc<Value>],
+        demand: Demand<'_>,
+    ) -> Option<Node> {
         if conditions.iter().any(|it| !it.reads_any(&relation.slots)) {
             return self.gated(relation, conditions, demand);
         }
