@@ -3,12 +3,15 @@
 use super::DdlContext;
 use super::context::wrong_kind;
 use super::names::{object_name, quote_ident};
+use crate::access::Privileges;
 use crate::catalog::Relation;
 use crate::catalog::descriptor::*;
+use crate::pg_catalog::definitions::definition;
+use crate::pg_catalog::virtual_tables;
 use sqlparser::ast;
 use std::sync::Arc;
 use syntax::{LikeClause, MARK, Statement};
-use types::{Error, Result};
+use types::{Error, Result, SqlState};
 
 /// What stands after LIKE and its table.
 #[derive(Clone, Copy, Default)]
@@ -56,22 +59,12 @@ pub(super) fn expand(
         let (source, including) = read(&clause)?;
         let (schema, name) = object_name(d, &source)?;
         let mut texts = Vec::new();
-        let source = d.require(schema.as_deref(), &name).map_err(|missing| {
-            let path = &d.statement.settings.search_path;
-            let is_type = d
-                .catalog
-                .resolve_type(d.database, path, schema.as_deref(), &name)
-                .is_some();
-            match is_type || matches!(schema.as_deref(), Some("pg_catalog" | "information_schema"))
-            {
-                true => Error::unsupported("LIKE of a type or of a system catalog"),
-                false => missing,
-            }
-        })?;
-        d.rights()
-            .require_on(source.oid(), crate::access::Privileges::SELECT)?;
+        let source = d.require(schema.as_deref(), &name);
+        if let Ok(relation) = &source {
+            d.rights().require_on(relation.oid(), Privileges::SELECT)?;
+        }
         match source {
-            Relation::Table(table) => {
+            Ok(Relation::Table(table)) => {
                 for (_, column) in table.shown_columns() {
                     texts.push(column_text(d, column, including)?);
                 }
@@ -90,12 +83,18 @@ pub(super) fn expand(
                     .commented
                     .extend(including.comments.then_some((table, including)));
             }
-            Relation::View(view) => {
+            Ok(Relation::View(view)) => {
                 for position in 0..view.columns.len() {
                     texts.push(column_text(d, &view.column(position), including)?);
                 }
             }
-            _ => return Err(wrong_kind(&name, "a table or view")),
+            Ok(_) => return Err(wrong_kind(&name, "a table or view")),
+            Err(denied) if denied.state == SqlState::INSUFFICIENT_PRIVILEGE => return Err(denied),
+            Err(missing) => {
+                for column in other_columns(d, schema.as_deref(), &name)?.ok_or(missing)? {
+                    texts.push(column_text(d, &column, including)?);
+                }
+            }
         }
         let text = format!("CREATE TABLE x ({})", texts.join(", "));
         if let ast::Statement::CreateTable(spelt) = parsed(&text)? {
@@ -113,6 +112,31 @@ pub(super) fn parsed(text: &str) -> Result<ast::Statement> {
         Ok(_) => Err(broken("no definition")),
         Err(error) => Err(broken(&error.message)),
     }
+}
+
+/// Those of a system catalog or of a composite type; `None` if the name is neither.
+fn other_columns(
+    d: &DdlContext<'_>,
+    schema: Option<&str>,
+    name: &str,
+) -> Result<Option<Vec<Column>>> {
+    let system = schema.unwrap_or("pg_catalog");
+    if let Some(table) = virtual_tables().lookup(system, name) {
+        let defined = definition(system, name).map_or(&[][..], |it| &it.columns);
+        let columns = table.columns.iter().map(|(name, sql_type)| Column {
+            not_null: defined.iter().any(|it| it.name == *name && it.not_null),
+            ..Column::new(name.to_string(), sql_type.clone())
+        });
+        return Ok(Some(columns.collect()));
+    }
+    let path = &d.statement.settings.search_path;
+    let named = d.catalog.resolve_type(d.database, path, schema, name);
+    let Some(named) = named.filter(|it| it.class_oid().is_some()) else {
+        return Ok(None);
+    };
+    d.rights().require(named.object(), Privileges::USAGE)?;
+    let attributes = named.attributes.iter().filter(|it| !it.dropped);
+    Ok(Some(attributes.cloned().collect()))
 }
 
 /// `LIKE name [INCLUDING | EXCLUDING what]…`.

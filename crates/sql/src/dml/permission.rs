@@ -11,7 +11,7 @@ use super::insert::table_factor;
 use super::prepared::Prepared;
 use super::row_query::RowQuery;
 use crate::access::policy::{Command, Rows};
-use crate::access::{Privileges, denied};
+use crate::access::{Object, Privileges, denied};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{ObjectId, Table};
 use crate::context::StatementContext;
@@ -89,7 +89,7 @@ pub(super) fn of_change(
     let items = assigned_values(planner, table, &alias, statement.assignments)?;
     let deletes = statement.assignments.is_empty();
     if deletes {
-        rights.require(table.object(), Privileges::DELETE)?;
+        rights.require(target(planner, table), Privileges::DELETE)?;
     }
     let mut from = vec![target_item(planner.catalog, table, &alias)];
     from.extend(statement.from.iter().cloned());
@@ -129,7 +129,7 @@ pub(super) fn of_insert(
     if rights.is_superuser {
         return Ok(None);
     }
-    rights.require_columns(table.object(), Privileges::INSERT, given)?;
+    rights.require_columns(target(planner, table), Privileges::INSERT, given)?;
     let alias = insert
         .table_alias
         .as_ref()
@@ -141,7 +141,7 @@ pub(super) fn of_insert(
     if let Some(ast::OnInsert::OnConflict(on)) = &insert.on
         && on.conflict_target.is_some()
     {
-        rights.require_columns(table.object(), Privileges::SELECT, arbiters)?;
+        rights.require_columns(target(planner, table), Privileges::SELECT, arbiters)?;
         reads = true;
         if let ast::OnConflictAction::DoUpdate(update) = &on.action {
             let items = assigned_values(planner, table, &alias, &update.assignments)?;
@@ -176,9 +176,21 @@ fn assigned_values(
     let (rights, mut values) = (planner.target_rights(), Vec::new());
     each_assignment(assignments, table, alias, |position, value| {
         values.extend(value.cloned().map(ast::SelectItem::UnnamedExpr));
-        rights.require_columns(table.object(), Privileges::UPDATE, &[position])
+        rights.require_columns(target(planner, table), Privileges::UPDATE, &[position])
     })?;
     Ok(values)
+}
+
+/// A view with triggers or rules is planned as a table, but errors call it a view.
+fn target<'t>(planner: &Planner<'_>, table: &'t Table) -> Object<'t> {
+    let noun = planner
+        .catalog
+        .view(table.oid)
+        .map_or(table.kind(), |_| "view");
+    Object {
+        noun,
+        ..table.object()
+    }
 }
 
 /// [`reads_target`] of a RETURNING clause. `others`: the statement's relations beside the target.
@@ -212,7 +224,7 @@ fn reads_target(
     }
     let read = planner.columns_read(from, condition, items, Noting::Targets, declared)?;
     for (_, position) in &read {
-        rights.require_columns(table.object(), Privileges::SELECT, &[*position])?;
+        rights.require_columns(target(planner, table), Privileges::SELECT, &[*position])?;
     }
     Ok(!read.is_empty())
 }

@@ -35,6 +35,7 @@ pub(crate) mod search;
 pub(crate) mod server;
 mod session;
 mod shard_views;
+mod shared_dependencies;
 pub mod type_names;
 mod usage;
 mod user_types;
@@ -151,6 +152,11 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
     ("information_schema", "triggers", routines::triggers),
     ("pg_catalog", "pg_sequence", relations::pg_sequence),
     ("pg_catalog", "pg_depend", dependencies::pg_depend),
+    (
+        "pg_catalog",
+        "pg_shdepend",
+        shared_dependencies::pg_shdepend,
+    ),
     ("pg_catalog", "pg_rewrite", rules::pg_rewrite),
     ("pg_catalog", "pg_rules", rules::pg_rules),
     ("pg_catalog", "pg_namespace", server::pg_namespace),

@@ -7,7 +7,7 @@
 use super::coerce::{CastContext, numeric_shape};
 use super::domains::DomainRules;
 use super::errors::external;
-use super::object_names::CatalogNames;
+use super::object_names::{CatalogNames, are_in_fields, are_read_for};
 use super::statement::Statement;
 use crate::arrow_bridge::{
     array_from_datums, arrow_type, datum_at, field, scalar_value, sql_type_of_arrow,
@@ -419,11 +419,25 @@ pub fn cast_datum(
     format: &FormatContext,
     context: &StatementContext,
 ) -> Result<Datum> {
+    let has_names = || {
+        [from, to]
+            .into_iter()
+            .any(|it| are_read_for(it) || are_in_fields(it))
+    };
+    if let (Datum::Record(record), SqlType::Composite(row)) = (value, to)
+        && record.row_type.is_anonymous()
+        && has_names()
+    {
+        row.check_cast(&record.row_type, cast_context(explicit))?;
+        let types = record.row_type.field_types().zip(row.field_types());
+        let fields = record.values.iter().zip(types);
+        let fields =
+            fields.map(|(it, (from, to))| cast_datum(it, from, to, explicit, format, context));
+        return Ok(row.record(fields.collect::<Result<_>>()?));
+    }
     match value {
         Datum::Null => Ok(Datum::Null),
-        Datum::Packed(own)
-            if own.collated_text().is_some() && super::object_names::are_read_for(to) =>
-        {
+        Datum::Packed(own) if own.collated_text().is_some() && are_read_for(to) => {
             super::object_names::parse(
                 own.collated_text().unwrap_or_default(),
                 to,
@@ -431,19 +445,14 @@ pub fn cast_datum(
                 &context.settings,
             )
         }
-        Datum::Text(text) if super::object_names::are_read_for(to) => {
+        Datum::Text(text) if are_read_for(to) => {
             super::object_names::parse(text, to, &context.catalog, &context.settings)
         }
-        Datum::Text(text) if super::object_names::are_in_fields(to) => {
+        Datum::Text(text) if are_in_fields(to) => {
             Datum::parse_text(text, to, &format_with_names(context))
         }
         // Names in arrays, read or shown.
-        Datum::Array(array)
-            if from.is_array()
-                && to.is_array()
-                && (super::object_names::are_read_for(from)
-                    || super::object_names::are_read_for(to)) =>
-        {
+        Datum::Array(array) if from.is_array() && to.is_array() && has_names() => {
             let from = from.element_type().unwrap_or(SqlType::Unknown);
             let to = to.element_type().unwrap_or(SqlType::Unknown);
             let mut converted = (**array).clone();

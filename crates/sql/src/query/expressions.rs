@@ -195,8 +195,12 @@ impl Binder<'_> {
 
     fn expr_at_level(&mut self, expr: &ast::Expr, site: &Site<'_>) -> Result<Typed> {
         use ast::Expr as E;
-        if let Some(key) = self.ctid(expr, site.scope)? {
-            return Ok(key);
+        if let Some(key) = self.ctid(expr, site.scope).transpose() {
+            return match expr {
+                E::Identifier(name) => self.or_variable(std::slice::from_ref(name), key),
+                E::CompoundIdentifier(parts) => self.or_variable(parts, key),
+                _ => key,
+            };
         }
         if super::system_columns::is_column(expr, super::TABLE_OID) {
             self.witnesses.ask_tables(site.scope);

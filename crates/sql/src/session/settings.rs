@@ -557,6 +557,9 @@ fn one_of(definition: &Definition, words: &[&str], value: &str) -> Result<String
     }
     match boolean(&lower).map(on_off) {
         Some(flag) if words.contains(&flag.as_str()) => Ok(flag),
+        // Levels of messages that PostgreSQL takes and does not list.
+        _ if lower == "info" && words.contains(&"debug2") => Ok(lower),
+        _ if lower == "debug" && words.contains(&"debug2") => Ok("debug2".into()),
         _ => {
             Err(invalid(definition, value).hint(format!("Available values: {}.", words.join(", "))))
         }

@@ -85,9 +85,12 @@ impl Reader<'_> {
         self.expect(K::When)?;
         let mut conditions = Vec::new();
         while conditions.is_empty() || self.eat(K::Or) {
-            conditions.push(match self.eat(K::Others) {
-                true => None,
-                false => Some(self.condition_name()?.0),
+            conditions.push(match self.at_word("sqlstate") {
+                true => Some(self.condition_name()?.0),
+                false => match self.name()?.as_str() {
+                    "others" => None,
+                    name => Some(condition_code(name)?),
+                },
             });
         }
         self.expect(K::Then)?;

@@ -67,6 +67,7 @@ pub(crate) static ROUTINES: LazyLock<[Arc<Routine>; 4]> = LazyLock::new(|| {
         Arc::new(Routine {
             schema: PG_CATALOG_OID,
             body: name.into(),
+            volatility: types::routine::Volatility::Stable,
             ..built_in::routine(oid, name, Vec::new(), returns)
         })
     })
