@@ -21,7 +21,7 @@ const NUMBERS_BYTES: usize = 104;
 pub struct PlanNode {
     /// `Index Scan`.
     pub kind: String,
-    /// `Index Scan using t_pkey on t`.
+    /// `Index Scan using t_pkey on t`. Remarks are in square brackets: for plan viewers a parenthesis begins the numbers.
     pub label: String,
     /// What JSON has beside the kind, such as `Relation Name`.
     pub properties: Vec<(&'static str, String)>,
@@ -357,10 +357,11 @@ impl Explanation {
     pub fn lines(&self, options: ExplainOptions) -> Vec<String> {
         let mut lines = Vec::new();
         self.plan.write(0, options, &mut lines);
+        // Plan viewers take an unknown line without an indent for the rest of the one before it.
         lines.extend(
             self.facts
                 .iter()
-                .map(|(name, value)| format!("{name}: {value}")),
+                .map(|(name, value)| format!("  {name}: {value}")),
         );
         lines.extend(self.triggers.iter().map(|it| it.line(options)));
         for (name, millis) in self.millis(options) {

@@ -456,7 +456,11 @@ impl Parser<'_> {
             | Statement::Execute { .. }
             | Statement::CreateTableAs { .. }
             | Statement::CreateTableAsExecute { .. }
+            | Statement::CreateMaterializedView { .. }
             | Statement::Declare { .. } => Ok(Statement::Explain { options, statement }),
+            Statement::Refresh { .. } => {
+                Err(Error::unsupported("EXPLAIN of REFRESH MATERIALIZED VIEW"))
+            }
             _ => Err(self.error_at(first, "syntax error")),
         }
     }

@@ -253,7 +253,11 @@ impl Statement {
     /// What EXPLAIN plans if it is asked about this statement; `None` for EXECUTE.
     pub fn explained(&self) -> Option<Statement> {
         match self {
-            Statement::Execute { .. } => None,
+            Statement::Execute { .. } | Statement::CreateTableAsExecute { .. } => None,
+            Statement::CreateMaterializedView { definition, .. } => Some(match &**definition {
+                ast::Statement::CreateView(view) => Statement::of_query(view.query.clone()),
+                _ => self.clone(),
+            }),
             other => Some(other.inner_query().unwrap_or_else(|| other.clone())),
         }
     }

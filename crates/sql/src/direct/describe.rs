@@ -90,7 +90,7 @@ impl DirectQuery {
             node.measured = measured;
             plan = node.over(plan).folded();
         }
-        plan.label += "  (direct)";
+        plan.label += " [direct]";
         plan
     }
 }
@@ -184,7 +184,7 @@ impl AccessPath {
                 false if self.merged => (read, ", merged"),
                 false => (read, ""),
             };
-            node.label += &format!(" (buckets: {read} of {all}{how})");
+            node.label += &format!(" [buckets: {read} of {all}{how}]");
         }
         node
     }

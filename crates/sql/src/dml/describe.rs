@@ -185,7 +185,7 @@ impl DmlPlan {
         plan.kind = "ModifyTable".into();
         plan.properties.push(("Operation", verb.into()));
         if self.is_direct() {
-            plan.label += "  (direct)";
+            plan.label += " [direct]";
         }
         Outline::Step(Box::new(plan), Some(Part::Change(address(self))), inputs)
     }

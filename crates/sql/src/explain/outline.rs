@@ -4,8 +4,8 @@ use super::profile::{Counts, Part, QueryRun};
 use super::{Estimated, Measured, PlanNode};
 use crate::context::StatementContext;
 use crate::direct::{AccessPath, DirectQuery};
+use crate::query::measured::{Shown, describe};
 use crate::query::{AnalyzedQuery, Runtime};
-use datafusion::physical_plan::displayable;
 use futures::future::BoxFuture;
 use std::sync::Arc;
 use syntax::ExplainOptions;
@@ -31,6 +31,8 @@ pub struct Explainer<'a> {
     pub counts: Option<Counts>,
     /// A query may read what another part of the statement returns.
     pub has_parts: bool,
+    /// The direct executor is asked first, as for a query that calls routines.
+    pub prefers_direct: bool,
 }
 
 /// `Executor` and its like, with their values.
@@ -123,7 +125,7 @@ impl Explainer<'_> {
         };
         let is_direct = |it: &&DirectQuery| match self.counts {
             Some(_) => batch_steps.is_none() && (!was_offered || choice.is_refused()),
-            None => it.is_best() || choice.is_refused(),
+            None => self.prefers_direct || it.is_best() || choice.is_refused(),
         };
         if let Some(direct) = direct.filter(is_direct) {
             let mut plan = Box::pin(direct.explain_for(self)).await;
@@ -137,7 +139,9 @@ impl Explainer<'_> {
             if batch_steps.is_none() {
                 let mut facts = vec![("Executor", format!("rows ({why})"))];
                 if self.counts.is_some() {
-                    plan.measured.get_or_insert_default();
+                    // A stage with LIMIT 0 counts nothing.
+                    let top = plan.measured.get_or_insert_default();
+                    top.loops = top.loops.max(u64::from(was_offered));
                     facts.push(("Exchanges", choice.exchanges.to_string()));
                 }
                 return Ok((plan, facts));
@@ -167,21 +171,20 @@ impl Explainer<'_> {
             params,
             ..
         } = *self;
-        let lines = |text: String| Vec::from_iter(text.lines().map(str::to_owned));
         // A physical plan takes values, and the rows of other parts.
         if params.len() < query.parameter_types.len() || self.has_parts {
-            return Ok((lines(query.plan.display_indent().to_string()), Vec::new()));
+            let text = query.plan.display_indent().to_string();
+            return Ok((text.lines().map(str::to_owned).collect(), Vec::new()));
         }
         let (rest, inputs) = query
             .by_rows(params, ctx, runtime)
             .explain_subplans()
             .await?;
         let query = rest.as_ref().unwrap_or(query);
-        let state = runtime.query_state(&Arc::new(ctx.clone()), query, params, &Arc::default());
+        let common_rows = Arc::default();
+        let state = runtime.query_state(&Arc::new(ctx.clone()), query, params, &common_rows);
         let plan = runtime.physical_plan(query, params, &state).await?;
-        let text = displayable(plan.as_ref())
-            .indent(self.options.verbose)
-            .to_string();
-        Ok((lines(text), inputs))
+        let verbose = self.options.verbose;
+        Ok((describe(plan.as_ref(), Shown::Plan { verbose }), inputs))
     }
 }

@@ -52,6 +52,10 @@ impl Kind {
 }
 
 impl Shape {
+    pub fn class_of(statement: &Statement) -> Classes {
+        kind_of(statement).1
+    }
+
     pub fn of(prepared: &Prepared) -> Result<Shape> {
         let bare = syntax::text::without_constants(&prepared.text)?;
         let (kind, class) = kind_of(&prepared.statement);

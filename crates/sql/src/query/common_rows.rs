@@ -258,6 +258,7 @@ impl QueryRows {
         let (types, values) = statement.parameters();
         let plan = bind_parameters(&self.plan, types, values).map_err(external)?;
         let (plan, task) = super::single_rows::inner_plan(plan, state).await?;
+        let plan = super::measured::with_probes(plan, Statement::of(state.config_options())?)?;
         let shared = Begun::InBatches(Arc::new(Shared {
             name: self.name.clone(),
             plan,
@@ -460,11 +461,18 @@ impl Rows {
 }
 
 /// One reader's place in a plan.
-struct ReadExec {
+pub(super) struct ReadExec {
     shared: Arc<Shared>,
     wanted: Vec<usize>,
     schema: SchemaRef,
     properties: Arc<PlanProperties>,
+}
+
+impl ReadExec {
+    /// The plan of the query that it reads.
+    pub(super) fn source(&self) -> &Arc<dyn ExecutionPlan> {
+        &self.shared.plan
+    }
 }
 
 impl fmt::Debug for ReadExec {

@@ -3,16 +3,24 @@
 //! A step's time is what it has computed itself, summed over its partitions; that of a scan includes its waits for the store.
 //! Steps that only pass batches on count nothing.
 
+mod probes;
+
+pub(super) use probes::with_probes;
+
 use super::AnalyzedQuery;
+use super::common_rows::ReadExec;
 use crate::context::StatementContext;
 use crate::cross_shard::SpreadExec;
 use crate::explain::Measured;
 use crate::explain::profile::{Part, Profile};
 use crate::response::RowChunk;
-use datafusion::physical_plan::{ExecutionPlan, displayable};
+use datafusion::physical_plan::{DisplayFormatType, ExecutionPlan};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
+use probes::Probe;
+use std::collections::BTreeSet;
+use std::fmt;
 use std::sync::Arc;
 use types::Result;
 
@@ -49,12 +57,15 @@ impl BatchSteps {
 
     /// A step a line.
     pub fn lines(&self) -> Vec<String> {
-        let mut lines = Vec::new();
         match &*self.state.lock() {
-            State::Running(plan) => describe(plan.as_ref(), 0, self.timing, &mut lines),
-            State::Ended(known) => lines.clone_from(known),
+            State::Running(plan) => describe(
+                plan.as_ref(),
+                Shown::Counts {
+                    timing: self.timing,
+                },
+            ),
+            State::Ended(known) => known.clone(),
         }
-        lines
     }
 }
 
@@ -97,28 +108,62 @@ pub(super) fn counted(
     counted.fuse().boxed()
 }
 
-fn describe(step: &dyn ExecutionPlan, depth: usize, timing: bool, lines: &mut Vec<String>) {
-    let indent = "  ".repeat(depth);
-    let text = displayable(step).one_line().to_string();
-    let mut line = format!("{indent}{}", text.trim_end());
+/// What is told of each step.
+#[derive(Clone, Copy)]
+pub enum Shown {
+    Plan { verbose: bool },
+    Counts { timing: bool },
+}
+
+/// A step a line. The steps of a WITH query stand below its first reader.
+pub fn describe(plan: &dyn ExecutionPlan, shown: Shown) -> Vec<String> {
+    let (mut lines, mut sources) = (Vec::new(), BTreeSet::new());
+    let mut left = vec![(plan, 0)];
+    while let Some((step, depth)) = left.pop() {
+        let (step, probe) = Probe::skip(step);
+        let indent = "  ".repeat(depth);
+        let line = format!("{indent}{}", Label(step, shown));
+        if let Shown::Counts { timing } = shown {
+            lines.push(line + &counts(step, probe, timing).unwrap_or_default());
+            if let Some(spread) = step.downcast_ref::<SpreadExec>() {
+                let nodes = spread.node_lines(timing).into_iter();
+                lines.extend(nodes.map(|node| format!("{indent}  {node}")));
+            }
+        } else {
+            lines.push(line);
+        }
+        let mut inputs = step.children();
+        let source = step.downcast_ref::<ReadExec>().map(ReadExec::source);
+        inputs.extend(source.filter(|it| sources.insert(Arc::as_ptr(*it).addr())));
+        left.extend(inputs.into_iter().rev().map(|it| (it.as_ref(), depth + 1)));
+    }
+    lines
+}
+
+struct Label<'a>(&'a dyn ExecutionPlan, Shown);
+
+impl fmt::Display for Label<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.1 {
+            Shown::Plan { verbose: true } => self.0.fmt_as(DisplayFormatType::Verbose, f),
+            _ => self.0.fmt_as(DisplayFormatType::Default, f),
+        }
+    }
+}
+
+fn counts(step: &dyn ExecutionPlan, probe: Option<&Probe>, timing: bool) -> Option<String> {
     let metrics = step.metrics().unwrap_or_default();
-    if let Some(rows) = metrics.output_rows() {
-        line += " (actual";
-        if let Some(nanos) = metrics.elapsed_compute().filter(|_| timing) {
-            line += &format!(" time={:.3}", nanos as f64 / 1e6);
-        }
-        line += &format!(" rows={rows}");
-        if let Some(bytes) = metrics.spilled_bytes().filter(|bytes| *bytes > 0) {
-            line += &format!(" disk={bytes}");
-        }
-        line.push(')');
+    let (rows, nanos) = match probe {
+        Some(probe) => (probe.rows(), Some(probe.own_nanos())),
+        None => (metrics.output_rows()?, metrics.elapsed_compute()),
+    };
+    let mut text = " (actual".to_owned();
+    if let Some(nanos) = nanos.filter(|_| timing) {
+        text += &format!(" time={:.3}", nanos as f64 / 1e6);
     }
-    lines.push(line);
-    if let Some(spread) = step.downcast_ref::<SpreadExec>() {
-        let nodes = spread.node_lines(timing).into_iter();
-        lines.extend(nodes.map(|node| format!("{indent}  {node}")));
+    text += &format!(" rows={rows}");
+    if let Some(bytes) = metrics.spilled_bytes().filter(|bytes| *bytes > 0) {
+        text += &format!(" disk={bytes}");
     }
-    for input in step.children() {
-        describe(input.as_ref(), depth + 1, timing, lines);
-    }
+    Some(text + ")")
 }

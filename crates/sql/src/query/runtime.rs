@@ -10,7 +10,7 @@ use super::columns::ColumnCache;
 use super::common_rows::CommonRows;
 use super::errors::from_datafusion;
 use super::in_order;
-use super::measured::{BatchSteps, counted};
+use super::measured::{BatchSteps, counted, with_probes};
 use super::memory::{KeptRows, LargeValues};
 use super::planner::AnalyzedQuery;
 use super::pool::QueryMemory;
@@ -337,6 +337,7 @@ impl Runtime {
             crate::monitor::written_beginning(&plan.indent(false))
         };
         context.effects.note_batch_plan(address, &shown);
+        let plan = with_probes(plan, &context).map_err(from_datafusion)?;
         let _watch = BatchSteps::watch(query, &plan, &context);
         let _spills = Spills::OfPlan(Arc::clone(&context.session), Arc::clone(&plan));
         let mut batches = execute_stream(plan, state.task_ctx()).map_err(from_datafusion)?;

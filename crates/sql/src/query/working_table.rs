@@ -113,7 +113,7 @@ fn with_round(node: Plan) -> Result<Transformed<Plan>> {
 }
 
 #[derive(Debug)]
-struct RoundExec {
+pub(super) struct RoundExec {
     added: Plan,
     term: Plan,
     rows: RoundRows,

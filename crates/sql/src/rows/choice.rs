@@ -290,10 +290,12 @@ impl RowPlans {
         if let Some(what) = self.obstacle(&request) {
             return Ok(Verdict::Refused(what));
         }
+        // EXPLAIN does not take the turn of an execution.
+        let turns = u32::from(request.purpose == Purpose::Run);
         if self.misses.load(Relaxed) >= 2
             && !self
                 .misses
-                .fetch_add(1, Relaxed)
+                .fetch_add(turns, Relaxed)
                 .is_multiple_of(RETRY_EVERY)
         {
             return Ok(Verdict::GivenUp);

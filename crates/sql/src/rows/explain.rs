@@ -210,6 +210,12 @@ impl Tree<'_> {
             // Both are from samples.
             let inputs = shown.inputs.iter().filter_map(|it| it.measured);
             own.nanos = inputs.map(|it| it.nanos).fold(own.nanos, u64::max);
+            // Its first row is not there before that of its first input, unless that runs more often.
+            if let Some(first) = shown.inputs.first().and_then(|it| it.measured)
+                && first.loops <= own.loops
+            {
+                own.startup_nanos = own.startup_nanos.max(first.startup_nanos);
+            }
         }
         self.describe(node, &mut shown);
         shown.folded()
@@ -233,7 +239,7 @@ impl Tree<'_> {
                 let mut path = nearest.scan.path.clone();
                 path.access = crate::table_codec::Access::Secondary(nearest.index);
                 let mut shown = with_alias(path.explain(false), &nearest.scan);
-                shown.label += " (nearest, approximate)";
+                shown.label += " [nearest, approximate]";
                 return shown;
             }
             Operator::Catalog { table, probe, .. } => {

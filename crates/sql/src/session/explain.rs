@@ -64,24 +64,30 @@ impl Session {
         params: &[Datum],
     ) -> Result<Response> {
         let began_nanos = self.instance.env.clock.monotonic_nanos();
-        let (prepared, mut params) = match statement {
-            Statement::Execute { name, arguments } => self.with_arguments(name, arguments).await?,
-            other => (
-                self.plan_explained(explain, options, other)?,
-                params.to_vec(),
-            ),
+        let (prepared, params) = match statement {
+            // Its arguments are computed once, when it runs.
+            Statement::CreateTableAsExecute { name, .. } if options.analyze => {
+                (self.current_statement(name).await?, Vec::new())
+            }
+            Statement::Execute { name, arguments }
+            | Statement::CreateTableAsExecute {
+                name, arguments, ..
+            } => self.with_arguments(name, arguments).await?,
+            other => {
+                let prepared = self.plan_explained(explain, options, other)?;
+                let count = params.len().max(prepared.parameter_types.len());
+                let mut params = params.to_vec();
+                params.resize(if options.generic { 0 } else { count }, Datum::Null);
+                (prepared, params)
+            }
         };
-        match options.generic && !matches!(statement, Statement::Execute { .. }) {
-            true => params.clear(),
-            false => params.resize(
-                params.len().max(prepared.parameter_types.len()),
-                Datum::Null,
-            ),
-        }
         let explanation = if options.analyze {
             let profile = Profile::new(Arc::clone(&self.instance.env.clock), options.timing);
             let mut whole = Arc::clone(&prepared);
-            if let Statement::CreateTableAs { .. } = statement {
+            if let Statement::CreateTableAs { .. }
+            | Statement::CreateTableAsExecute { .. }
+            | Statement::CreateMaterializedView { .. } = statement
+            {
                 let mut plan = self.plan("".into(), statement.clone(), explain.declared_types())?;
                 plan.profile = Some(Arc::clone(&profile));
                 whole = Arc::new(plan);
@@ -235,6 +241,8 @@ impl Session {
             options,
             counts,
             has_parts: matches!(&prepared.plan, Plan::With(it) if it.has_parts()),
+            prefers_direct: prepared.calls.needs_session
+                && matches!(prepared.plan, Plan::Query { .. }),
         };
         let (mut plan, facts) = explainer.complete(prepared.plan.outline()?).await?;
         if let (Some(analyzed), true, ExplainFormat::Json) = (

@@ -4,6 +4,7 @@ use super::Session;
 use crate::access::Actor;
 use crate::catalog::descriptor::{ObjectId, Table};
 use crate::ddl::{DdlContext, materialized, quote_ident};
+use crate::explain::profile::Profile;
 use crate::pg_catalog::relations::schema_name;
 use crate::response::{Response, RowSet};
 use sqlparser::ast;
@@ -16,6 +17,7 @@ impl Session {
         &mut self,
         definition: &ast::Statement,
         with_data: bool,
+        profile: Option<&Arc<Profile>>,
     ) -> Result<String> {
         const TAG: &str = "CREATE MATERIALIZED VIEW";
         self.ensure_active();
@@ -24,7 +26,7 @@ impl Session {
             .with_ddl(async |d: &mut DdlContext<'_>| materialized::define(d, definition).await)
             .await?;
         Ok(match made.filter(|_| with_data) {
-            Some(oid) => format!("SELECT {}", self.refresh(oid, true, true).await?),
+            Some(oid) => format!("SELECT {}", self.refresh(oid, true, true, profile).await?),
             None => TAG.to_string(),
         })
     }
@@ -48,18 +50,24 @@ impl Session {
                 materialized::lock(d, name, concurrently).await
             })
             .await?;
-        self.refresh(oid, concurrently, with_data).await?;
+        self.refresh(oid, concurrently, with_data, None).await?;
         Ok(TAG)
     }
 
     /// Replaces the rows of a materialized view that is locked, and counts the new ones.
-    async fn refresh(&mut self, oid: ObjectId, in_place: bool, with_data: bool) -> Result<u64> {
+    async fn refresh(
+        &mut self,
+        oid: ObjectId,
+        in_place: bool,
+        with_data: bool,
+        profile: Option<&Arc<Profile>>,
+    ) -> Result<u64> {
         let table = self
             .with_ddl(async |d: &mut DdlContext<'_>| materialized::begin_refresh(d, oid))
             .await?;
         let _acting = self.act_as(Actor::Owner(table.owner));
         let rows = match with_data {
-            true => Some(self.rows_of_view(&table).await?),
+            true => Some(self.rows_of_view(&table, profile).await?),
             false => None,
         };
         self.with_ddl(async |d: &mut DdlContext<'_>| {
@@ -72,7 +80,11 @@ impl Session {
         }
     }
 
-    async fn rows_of_view(&mut self, table: &Table) -> Result<RowSet> {
+    async fn rows_of_view(
+        &mut self,
+        table: &Table,
+        profile: Option<&Arc<Profile>>,
+    ) -> Result<RowSet> {
         let schema = schema_name(&self.catalog(), table.schema);
         let columns: Vec<String> = table
             .columns
@@ -86,7 +98,7 @@ impl Session {
             quote_ident(&table.name)
         );
         let query = self.plan(text.as_str().into(), Statement::parse(&text)?, Vec::new())?;
-        match Box::pin(self.run_query(Arc::new(query), &[], None)).await? {
+        match Box::pin(self.run_query(Arc::new(query), &[], profile)).await? {
             Response::Rows { set, .. } => Ok(set),
             _ => Err(Error::internal("a query gave no rows")),
         }

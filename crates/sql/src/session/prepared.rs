@@ -55,7 +55,7 @@ pub struct Prepared {
     pub(super) is_small: std::sync::atomic::AtomicBool,
     /// Of EXPLAIN ANALYZE whose literals were lifted out: the plan that its statement has by itself.
     pub(super) explained: Option<Arc<Prepared>>,
-    /// Of CREATE TABLE AS that is planned for one EXPLAIN ANALYZE: where its query counts.
+    /// Of CREATE TABLE AS or its like that is planned for one EXPLAIN ANALYZE: where its query counts.
     pub(super) profile: Option<Arc<crate::explain::profile::Profile>>,
     /// Of all plans of its text.
     pub(super) cost: Arc<admission::Cost>,

@@ -97,6 +97,7 @@ impl Session {
         if run::looks_names_up(&prepared.statement) {
             self.see_definitions().await?;
         }
+        let profile = prepared.profile.as_ref();
         let tag = match &prepared.statement {
             Statement::Empty => return Ok(Response::Empty),
             Statement::Begin(modes, tag) => self.run_begin(*modes).map(|()| *tag)?,
@@ -151,7 +152,7 @@ impl Session {
                 definition,
                 with_data,
             } => {
-                let create = self.run_create_materialized(definition, *with_data);
+                let create = self.run_create_materialized(definition, *with_data, profile);
                 return Box::pin(create).await.map(Response::Complete);
             }
             Statement::Refresh {
@@ -240,7 +241,8 @@ impl Session {
                 query,
                 with_data,
             } => {
-                let create = self.run_create_table_as(table, query, *with_data, prepared, params);
+                let create =
+                    self.run_create_table_as(table, query, *with_data, prepared, params, profile);
                 return Box::pin(create).await.map(Response::Complete);
             }
             Statement::CreateTableAsExecute {
@@ -249,7 +251,8 @@ impl Session {
                 arguments,
                 with_data,
             } => {
-                let create = self.run_create_table_as_execute(table, name, arguments, *with_data);
+                let create =
+                    self.run_create_table_as_execute(table, name, arguments, *with_data, profile);
                 return Box::pin(create).await.map(Response::Complete);
             }
             Statement::Do(body) => Box::pin(self.run_do(body)).await?,

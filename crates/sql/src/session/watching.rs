@@ -93,7 +93,12 @@ impl Session {
         };
         self.refresh_settings();
         self.shared.query_id.store(shape.id, Relaxed);
-        if self.kept.log.statements.meets(shape.class) {
+        if self
+            .kept
+            .log
+            .statements
+            .meets(shape.class | self.class_explained(prepared))
+        {
             log::statement(&self.expr_settings, text);
         }
         let key = StatementKey {
@@ -109,6 +114,18 @@ impl Session {
             named,
             span: self.take_span(),
         })
+    }
+
+    /// Of the prepared statement that EXPLAIN ANALYZE EXECUTE runs.
+    #[inline]
+    fn class_explained(&self, prepared: &Prepared) -> Classes {
+        if let Statement::Explain { options, statement } = &prepared.statement
+            && let (true, Statement::Execute { name, .. }) = (options.analyze, &**statement)
+            && let Ok(named) = self.statement(name)
+        {
+            return Shape::class_of(&named.statement);
+        }
+        Classes::NONE
     }
 
     /// The statement has answered.

@@ -1,6 +1,7 @@
 //! CREATE TABLE … AS, of a query or of a prepared statement.
 
 use crate::ddl::{self, DdlContext};
+use crate::explain::profile::Profile;
 use crate::response::Response;
 use crate::session::Session;
 use crate::session::prepared::Prepared;
@@ -17,6 +18,7 @@ impl Session {
         with_data: bool,
         statement: &Prepared,
         params: &[Datum],
+        profile: Option<&Arc<Profile>>,
     ) -> Result<String> {
         self.ensure_active();
         self.refuse_if_read_only("CREATE TABLE AS")?;
@@ -46,8 +48,7 @@ impl Session {
         let Some(oid) = made.filter(|_| with_data) else {
             return Ok("CREATE TABLE AS".to_string());
         };
-        let response =
-            Box::pin(self.run_query(Arc::new(source), params, statement.profile.as_ref())).await?;
+        let response = Box::pin(self.run_query(Arc::new(source), params, profile)).await?;
         let Response::Rows { set, .. } = response else {
             return Err(Error::internal("a query gave no rows"));
         };
@@ -61,6 +62,7 @@ impl Session {
         name: &str,
         arguments: &[ast::Expr],
         with_data: bool,
+        profile: Option<&Arc<Profile>>,
     ) -> Result<String> {
         let (source, params) = self.with_arguments(name, arguments).await?;
         let (Statement::Query(query) | Statement::ChangeWith(query), "SELECT") =
@@ -73,7 +75,7 @@ impl Session {
         };
         // The query's parameters are its own, and it sees no variables of a routine that executes it.
         let variables = self.routines.variables.take();
-        let create = self.run_create_table_as(table, query, with_data, &source, &params);
+        let create = self.run_create_table_as(table, query, with_data, &source, &params, profile);
         let tag = Box::pin(create).await;
         self.routines.variables = variables;
         tag
