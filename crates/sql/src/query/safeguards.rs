@@ -6,6 +6,8 @@
 //! - below the side of an outer join that gets NULLs, whose constants it would take for constants of the join, and not sort by;
 //! - below the right side of a join that forgets its constants: a sort by them would be dropped there, and be missed above
 //!   (`findings/datafusion-join-forgets-constant.sh`);
+//! - below the ordered build side of a hash join, whose order it would take to hold among rows that the probe side's order leaves
+//!   equal. That is so only for the partners of one row, and only in memory;
 //! - above OFFSET without LIMIT, below which it would move a sort;
 //! - below a window that collects values, which it would compute backwards to spare a sort.
 //!
@@ -146,6 +148,7 @@ fn guarded(step: Step) -> Result<Transformed<Step>> {
     let is_hidden = |at: usize, input: &Step| {
         collects
             || gets_nulls(&step, at) && !input.equivalence_properties().constants().is_empty()
+            || at == 0 && appends_order(&step, input)
             || at == 1 && forgets_constants(&step, input)
     };
     let inputs = || step.children().into_iter().enumerate();
@@ -171,6 +174,17 @@ fn gets_nulls(step: &Step, input: usize) -> bool {
         Some(JoinType::Right) => input == 0,
         kind => kind == Some(JoinType::Full),
     }
+}
+
+/// Whether the step is a join that may claim the order of its build side. Sorts that steps there ask for are not placed yet.
+fn appends_order(step: &Step, build: &Step) -> bool {
+    let is_ordered = |it: &Step| {
+        let will_sort = it.required_input_ordering().iter().any(Option::is_some);
+        Ok(will_sort || it.output_ordering().is_some())
+    };
+    let kind = step.downcast_ref().map(HashJoinExec::join_type);
+    matches!(kind, Some(JoinType::Inner | JoinType::Right))
+        && build.exists(is_ordered).unwrap_or(true)
 }
 
 /// Of its right input's constants a join keeps only those that a condition has compared with a literal.
@@ -265,7 +279,7 @@ pub(super) fn unknown(input: &Step) -> Step {
 
 /// Gives the batches of its input, and tells nothing of their order and values.
 #[derive(Clone, Debug)]
-struct Unknown;
+pub(super) struct Unknown;
 
 impl Passing for Unknown {
     const NAME: &'static str = "UnknownOrderExec";

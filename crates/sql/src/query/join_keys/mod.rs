@@ -29,6 +29,7 @@ pub(crate) use sieve::{KeyFilter, Sieve};
 
 use super::join_costs::scanned;
 use super::one_input::OneInput;
+use super::safeguards::Unknown;
 use super::scan::{MIN_PARTITION_ROWS, ScanExec};
 use crate::cross_shard::SpreadExec;
 use crate::walk::Walk;
@@ -213,6 +214,7 @@ fn origins(plan: &Plan, column: usize) -> Result<Vec<(usize, usize)>> {
         let passes = plan.is::<RepartitionExec>()
             || plan.is::<CoalescePartitionsExec>()
             || plan.is::<CooperativeExec>()
+            || plan.is::<OneInput<Unknown>>()
             || plan.is::<OneInput<CollectKeys>>()
             || plan.is::<OneInput<WholeGroups>>();
         passes.then_some(column)

@@ -8,8 +8,8 @@ use crate::query::bounded::sort::sorted;
 use datafusion::arrow::array::{AsArray, RecordBatch, UInt64Array};
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef, UInt64Type};
 use datafusion::common::{JoinType, Result};
-use datafusion::physical_expr::PhysicalSortExpr;
 use datafusion::physical_expr::expressions::Column;
+use datafusion::physical_expr::{AcrossPartitions, PhysicalSortExpr};
 use datafusion::physical_plan::empty::EmptyExec;
 use datafusion::physical_plan::joins::HashJoinExec;
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, Partitioning};
@@ -30,7 +30,8 @@ fn is_arranged(step: &Plan, is_shared: bool) -> bool {
     let is_parted = !matches!(
         step.output_partitioning(),
         Partitioning::UnknownPartitioning(_)
-    ) || !step.equivalence_properties().constants().is_empty();
+    ) || (step.equivalence_properties().constants().iter())
+        .any(|it| !matches!(it.across_partitions, AcrossPartitions::Uniform(Some(_))));
     let mut inputs = step
         .children()
         .into_iter()
