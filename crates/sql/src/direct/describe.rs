@@ -150,20 +150,26 @@ impl AccessPath {
         Names::of_columns(columns.map(|it| quote_ident(&it.name)), params)
     }
 
-    /// `Index Scan using t_pkey on t`. `is_covered`: the index has all that is read.
-    pub fn explain(&self, is_covered: bool) -> PlanNode {
-        if let Some(partitions) = &self.partitions {
-            return self.explain_family(partitions, is_covered);
-        }
+    /// `None`: it reads the whole table.
+    pub fn index_name(&self) -> Option<&String> {
         let table = self.codec.table();
-        let index = match self.access {
+        match self.access {
             Access::Primary => table
                 .primary_key
                 .as_ref()
                 .filter(|_| self.is_bounded())
                 .map(|key| &key.name),
             Access::Secondary(index) => Some(&table.indexes[index].name),
-        };
+        }
+    }
+
+    /// `Index Scan using t_pkey on t`. `is_covered`: the index has all that is read.
+    pub fn explain(&self, is_covered: bool) -> PlanNode {
+        if let Some(partitions) = &self.partitions {
+            return self.explain_family(partitions, is_covered);
+        }
+        let table = self.codec.table();
+        let index = self.index_name();
         let mut node = PlanNode::new(match index {
             None => "Seq Scan",
             Some(_) if is_covered => "Index Only Scan",

@@ -83,6 +83,7 @@ mod grouping_sets;
 mod hypothetical;
 pub(crate) mod in_memory;
 pub(crate) mod in_order;
+mod index_scans;
 pub(crate) mod join_costs;
 pub(crate) mod join_keys;
 mod join_order;

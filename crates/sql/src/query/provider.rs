@@ -8,6 +8,7 @@ use super::access::{SpanFacts, key_condition, probe, spans_of};
 use super::async_methods::scan_by;
 use super::columns::{ColumnCache, Found};
 use super::errors::external;
+use super::index_scans::{FoundRows, IndexScan};
 use super::scan::{GROWN_PAGE_ROWS, Keeper, PAGE_ROWS, Scan, ScanExec, Segment};
 use super::statement::Statement;
 use crate::arrow_bridge::field;
@@ -35,6 +36,7 @@ use types::SqlType;
 pub(crate) const ROW_KEY: &str = "\u{1}row key";
 
 /// A stored table as DataFusion scans it.
+#[derive(Clone)]
 pub struct TableData {
     pub table: Arc<Table>,
     schema: SchemaRef,
@@ -43,6 +45,7 @@ pub struct TableData {
     /// Positions in the stored row of the schema's columns. [`ROW_KEY`], if it is there, comes after them.
     positions: Vec<usize>,
     definitions: Definitions,
+    index_scan: Option<Arc<IndexScan>>,
 }
 
 /// What a scan reads of a table.
@@ -92,7 +95,7 @@ pub(crate) fn definitions_of(source: &Arc<dyn TableSource>) -> Definitions {
     found.cloned().unwrap_or_default()
 }
 
-fn data_of(source: &Arc<dyn TableSource>) -> Option<&TableData> {
+pub(super) fn data_of(source: &Arc<dyn TableSource>) -> Option<&TableData> {
     let source = source.as_ref();
     let provider = source.downcast_ref::<DefaultTableSource>()?;
     let provider: &dyn std::any::Any = provider.table_provider.as_ref();
@@ -115,6 +118,7 @@ impl TableData {
             codec: TableCodec::new(table.clone()).map(Arc::new),
             positions: table.live_columns().map(|(position, _)| position).collect(),
             definitions: Definitions::default(),
+            index_scan: None,
             table,
         }
     }
@@ -134,6 +138,14 @@ impl TableData {
         TableData {
             definitions: Definitions::of(planner, &self.table),
             ..self
+        }
+    }
+
+    /// The same for one execution, which may leave out the rows that this does not find.
+    pub(super) fn with_index_scan(&self, scan: IndexScan) -> Self {
+        TableData {
+            index_scan: Some(Arc::new(scan)),
+            ..self.clone()
         }
     }
 
@@ -161,15 +173,12 @@ impl TableData {
         read: Read<'_>,
         probed: &[(Span, SpanFacts)],
     ) -> Result<ScanExec> {
-        let (wanted, spans, view) = (read.projection, read.spans, &read.context.view);
-        let codec = self.codec()?;
-        let keys = wanted.iter().position(|i| *i == self.positions.len());
-        let columns: Vec<usize> = wanted.iter().filter_map(|i| self.position(*i)).collect();
-        let schema: SchemaRef = Arc::new(self.schema.project(wanted)?);
+        let (spans, view) = (read.spans, &read.context.view);
+        let mut scan = self.scan_of(&read)?;
         // The cache has no keys.
-        let (mut parts, statistics, keeper) = match read.cache.filter(|_| keys.is_none()) {
+        let (mut parts, statistics, keeper) = match read.cache.filter(|_| scan.keys.is_none()) {
             // A slice has no joins to choose.
-            Some(cache) => self.look_up(cache, &columns, spans, view, read.quota.is_none()),
+            Some(cache) => self.look_up(cache, &scan.columns, spans, view, read.quota.is_none()),
             None => (
                 spans.iter().cloned().map(Found::Gap).collect(),
                 Vec::new(),
@@ -185,7 +194,7 @@ impl TableData {
         }
         let plan = SegmentPlan {
             view,
-            schema: &schema,
+            schema: &scan.schema,
             partitions: read.partitions,
             keep: !read.bounded,
             row_bytes: read.cache.map_or(0, |cache| cache.row_bytes(&self.table)),
@@ -195,23 +204,44 @@ impl TableData {
         let segments = parts.into_iter().map(|part| plan.segments(part));
         let segments = try_join_all(segments).await?.into_iter().flatten();
         let segments = segments.collect();
-        let scan = Scan {
+        scan.keeper = keeper.filter(|_| read.limit.is_none());
+        Ok(ScanExec::new(scan, segments, statistics, read.partitions))
+    }
+
+    fn scan_of(&self, read: &Read<'_>) -> Result<Scan> {
+        let (wanted, codec) = (read.projection, self.codec()?);
+        Ok(Scan {
             table: self.table.clone(),
             codec: codec.clone(),
-            schema,
-            columns,
-            keys,
+            schema: Arc::new(self.schema.project(wanted)?),
+            columns: wanted.iter().filter_map(|i| self.position(*i)).collect(),
+            keys: wanted.iter().position(|i| *i == self.positions.len()),
             limit: read.limit,
             bounded: read.bounded,
             buckets: match codec.buckets() {
                 0 => None,
-                all => Some((spans.len() as u16, all)),
+                all => Some((read.spans.len() as u16, all)),
             },
-            keeper: keeper.filter(|_| read.limit.is_none()),
-            quota: read.quota,
+            keeper: None,
+            indexed: None,
+            quota: read.quota.clone(),
             context: read.context.clone(),
+        })
+    }
+
+    fn scan_found(&self, read: &Read<'_>, found: FoundRows) -> Result<ScanExec> {
+        let scan = Scan {
+            bounded: false,
+            buckets: None,
+            indexed: Some(found.source),
+            ..self.scan_of(read)?
         };
-        Ok(ScanExec::new(scan, segments, statistics, read.partitions))
+        let rows = Vec::from_iter(found.rows);
+        let segments = rows
+            .chunks(PAGE_ROWS)
+            .map(|rows| scan.segment_of(rows).map_err(external));
+        let segments = segments.collect::<Result<_>>()?;
+        Ok(ScanExec::new(scan, segments, Vec::new(), read.partitions))
     }
 
     /// Where the columns at these positions are, span after span.
@@ -263,6 +293,13 @@ impl TableData {
             partitions: state.config().target_partitions(),
             quota: None,
         };
+        if let Some(index_scan) = &self.index_scan
+            && let Some(found) = Box::pin(index_scan.find(read.bounded, context))
+                .await
+                .map_err(external)?
+        {
+            return Ok(Arc::new(self.scan_found(&read, found)?));
+        }
         context.note_use(&self.table, Use::primary(&self.table, read.bounded), 1);
         match cross_shard::place(self, &read).await? {
             Placement::Spread(spread) => Ok(Arc::new(spread)),

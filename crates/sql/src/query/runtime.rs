@@ -19,6 +19,7 @@ use super::statement::Statement;
 use crate::arrow_bridge::scalar_value;
 use crate::context::StatementContext;
 use crate::explain::profile::{Part, Profile};
+use crate::functions::Volatility;
 use crate::monitor::databases::Spills;
 use crate::response::{RowChunk, RowSet, RowSource};
 use datafusion::common::ParamValues;
@@ -213,7 +214,12 @@ impl Runtime {
         params: &[Datum],
         state: &SessionState,
     ) -> Result<Arc<dyn ExecutionPlan>> {
-        let plan = bind_parameters(&query.plan, &query.parameter_types, params)?;
+        let mut plan = query.plan.clone();
+        // Fewer rows would mean fewer calls.
+        if query.volatility != Volatility::Volatile && !query.has_effects {
+            plan = super::index_scans::with_paths(plan, params).map_err(from_datafusion)?;
+        }
+        let plan = bind_parameters(&plan, &query.parameter_types, params)?;
         in_order::physical_plan(plan, state)
             .await
             .map_err(from_datafusion)

@@ -6,6 +6,7 @@
 use super::columns::{ColumnCache, Page, page_span};
 use super::decode::ColumnDecoder;
 use super::errors::external;
+use super::index_scans::Indexed;
 use super::join_costs::Mark;
 use super::join_keys::{KeyFilter, Sieve};
 use crate::arrow_bridge::array_from_datums;
@@ -127,6 +128,8 @@ pub(crate) struct Scan {
     pub buckets: Option<(u16, u16)>,
     pub context: Arc<StatementContext>,
     pub keeper: Option<Keeper>,
+    /// Its rows were found through indexes.
+    pub indexed: Option<Indexed>,
     /// Ends a scan of one partition early.
     pub quota: Option<Arc<Quota>>,
 }
@@ -213,7 +216,9 @@ impl ScanExec {
         Some(Scanned {
             table: &self.scan.table,
             positions,
-            rows: self.rows()?,
+            rows: (self.scan.indexed.as_ref())
+                .map(|it| it.table_rows)
+                .or(self.rows())?,
             bounded: self.scan.bounded,
             key_filters: &self.key_filters,
             mark: &self.mark,
@@ -289,6 +294,32 @@ fn split(segments: Vec<Segment>, partitions: usize) -> Vec<Arc<[Segment]>> {
 }
 
 impl Scan {
+    /// Decodes stored rows, each with its key. There is at least one.
+    pub(super) fn segment_of(&self, rows: &[(Vec<u8>, Vec<u8>)]) -> types::Result<Segment> {
+        let mut arrays = Vec::new();
+        for position in &self.columns {
+            let mut decoder = ColumnDecoder::new(&self.table, *position, rows.len())?;
+            for (_, value) in rows {
+                decoder.push(&self.codec.view(value)?)?;
+            }
+            arrays.push(decoder.finish()?);
+        }
+        if let Some(place) = self.keys {
+            let keys = Vec::from_iter(rows.iter().map(|(key, _)| Datum::Bytea(key.clone().into())));
+            arrays.insert(place, array_from_datums(keys.iter(), &SqlType::Bytea)?);
+        }
+        Ok(Segment::Memory(
+            self.batch(arrays, rows.len())?,
+            rows[0].0.clone().into(),
+        ))
+    }
+
+    fn batch(&self, arrays: Vec<ArrayRef>, rows: usize) -> types::Result<RecordBatch> {
+        let options = RecordBatchOptions::new().with_row_count(Some(rows));
+        RecordBatch::try_new_with_options(self.schema.clone(), arrays, &options)
+            .map_err(|e| types::Error::internal(e.to_string()))
+    }
+
     /// The next page of `span`, of `most` rows and about `guess`, and what is left of the span.
     async fn page(
         &self,
@@ -343,7 +374,6 @@ impl Scan {
         if let Some(place) = self.keys {
             arrays.insert(place, array_from_datums(keys.iter(), &SqlType::Bytea)?);
         }
-        let options = RecordBatchOptions::new().with_row_count(Some(rows));
         if let Some(keeper) = keeper {
             // While they are not shared. The last page of a shard may have far fewer rows than were guessed.
             arrays.iter_mut().for_each(Array::shrink_to_fit);
@@ -360,8 +390,7 @@ impl Scan {
             };
             keeper.take(&self.table, view, page);
         }
-        let batch = RecordBatch::try_new_with_options(self.schema.clone(), arrays, &options)
-            .map_err(|e| types::Error::internal(e.to_string()))?;
+        let batch = self.batch(arrays, rows)?;
         let resume = resume.filter(|resume| *resume < span.end);
         let rest = resume.map(|resume| Span {
             start: resume,
@@ -454,7 +483,9 @@ impl DisplayAs for ScanExec {
         if let Some((read, all)) = self.scan.buckets {
             write!(f, ", buckets={read} of {all}")?;
         }
-        if self.is_in_memory() {
+        if let Some(indexed) = &self.scan.indexed {
+            write!(f, ", indexes=[{}]", indexed.names.join(", "))?;
+        } else if self.is_in_memory() {
             write!(f, ", from=memory")?;
         }
         if let Some(limit) = self.scan.limit {
