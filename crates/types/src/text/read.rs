@@ -95,7 +95,7 @@ fn float_word(trimmed: &str) -> Option<f64> {
             f64::INFINITY
         });
     }
-    trimmed.eq_ignore_ascii_case("nan").then_some(f64::NAN)
+    body.eq_ignore_ascii_case("nan").then_some(f64::NAN)
 }
 
 /// The syntax that `strtod` takes, less hexadecimals.
