@@ -17,6 +17,8 @@ use std::sync::Arc;
 
 /// Up to so many bytes a step holds little: some batches.
 pub(super) const LITTLE_BYTES: usize = 8 << 20;
+/// For a step that can go to disk, also up to this part (1/n) of the budget only.
+const LITTLE_PART: usize = 32;
 
 /// How often a step has its bytes at its worst moment, by the name that DataFusion gives it.
 fn copies(step: &MemoryConsumer) -> usize {
@@ -94,7 +96,13 @@ impl MemoryPool for QueryMemory {
         let mut held = self.held.lock();
         let all = held.bytes.saturating_add(additional.saturating_mul(copies));
         let fits = if reported <= LITTLE_BYTES {
-            all <= self.limit_bytes
+            // Of a small budget, a few steps that could go to disk would otherwise take all.
+            let leaves_room = step.can_spill() && reported > self.limit_bytes / LITTLE_PART;
+            all <= if leaves_room {
+                for_large
+            } else {
+                self.limit_bytes
+            }
         } else {
             let share = for_large / held.spilling_steps.max(2);
             all <= for_large && (!step.can_spill() || own <= share)
@@ -126,6 +134,22 @@ impl MemoryPool for QueryMemory {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn groupings_leave_room_in_a_small_budget() {
+        let limit = 32 << 20;
+        let columns = Arc::new(ColumnCache::new(0, limit));
+        let pool: Arc<dyn MemoryPool> = Arc::new(QueryMemory::new(limit, columns));
+        let steps = [0, 1].map(|it| {
+            MemoryConsumer::new(format!("HashAggregate[{it}]"))
+                .with_can_spill(true)
+                .register(&pool)
+        });
+        for memory in &steps {
+            while memory.try_grow(1 << 20).is_ok() {}
+        }
+        assert_eq!(pool.reserved(), 28 << 20);
+    }
 
     #[test]
     fn steps_that_come_one_after_the_other_stay_within_the_budget_and_leave_room() {
