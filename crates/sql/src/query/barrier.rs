@@ -9,7 +9,6 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{Expr, Filter, Limit, LogicalPlan, Operator, lit};
 use datafusion::optimizer::optimizer::ApplyOrder;
-use datafusion::optimizer::push_down_filter::PushDownFilter;
 use datafusion::optimizer::{OptimizerConfig, OptimizerRule};
 use std::sync::Arc;
 
@@ -78,9 +77,7 @@ impl OptimizerRule for PassHarmless {
             let is_changed = kept != plan;
             return Ok(Transformed::new_transformed(kept, is_changed));
         }
-        PushDownFilter::new()
-            .rewrite(plan, config)?
-            .transform_data(Self::pass)
+        super::copied_terms::push_down(plan, config)?.transform_data(Self::pass)
     }
 }
 

@@ -10,11 +10,44 @@ use super::functions::FunctionUdf;
 use super::key_function::is_keyed_field;
 use super::nested::free_references;
 use crate::walk::Walk;
-use datafusion::common::DFSchema;
+use datafusion::common::tree_node::Transformed;
+use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{
     Aggregate, BinaryExpr, Distinct, Expr, JoinType, LogicalPlan, Operator,
 };
+use datafusion::optimizer::decorrelate_lateral_join::DecorrelateLateralJoin;
+use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
+use std::sync::Arc;
+
+/// DataFusion's rule, which cannot run a lateral query whose outer columns have been simplified away, as by `a = outer.a AND $1`.
+#[derive(Debug)]
+pub(super) struct LateralJoins;
+
+impl OptimizerRule for LateralJoins {
+    fn name(&self) -> &str {
+        "decorrelate_lateral_join"
+    }
+
+    fn apply_order(&self) -> Option<ApplyOrder> {
+        Some(ApplyOrder::TopDown)
+    }
+
+    fn rewrite(
+        &self,
+        mut plan: LogicalPlan,
+        config: &dyn OptimizerConfig,
+    ) -> Result<Transformed<LogicalPlan>> {
+        if let LogicalPlan::SubqueryAlias(alias) = &mut plan
+            && let LogicalPlan::Subquery(lateral) = &*alias.input
+            && free_references(&lateral.subquery).is_empty()
+        {
+            alias.input = Arc::clone(&lateral.subquery);
+            return Ok(Transformed::yes(plan));
+        }
+        DecorrelateLateralJoin::new().rewrite(plan, config)
+    }
+}
 
 /// What is made of a subquery's rows.
 #[derive(Clone, Copy, PartialEq)]

@@ -9,6 +9,7 @@
 //! join, or stays in the filter above them all, from where `push_down_filter` takes it to its place.
 
 use super::barrier::PassHarmless;
+use super::decorrelation::LateralJoins;
 use super::errors::external;
 use super::separate_lists::SeparateLists;
 use datafusion::common::tree_node::Transformed;
@@ -33,7 +34,8 @@ pub(crate) struct JoinOrder;
 /// DataFusion's rules, with ours in their places. They end with their statement.
 pub(crate) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
     let mut rules = Optimizer::new().rules;
-    let own: [(&str, Arc<dyn OptimizerRule + Send + Sync>); 3] = [
+    let own: [(&str, Arc<dyn OptimizerRule + Send + Sync>); 4] = [
+        (LateralJoins.name(), Arc::new(LateralJoins)),
         (REPLACED, Arc::new(JoinOrder)),
         (PassHarmless.name(), Arc::new(PassHarmless)),
         (SeparateLists.name(), Arc::new(SeparateLists)),

@@ -58,6 +58,7 @@ pub mod common_rows;
 pub(crate) mod comparisons;
 mod constant_arrays;
 mod constant_rows;
+mod copied_terms;
 mod counted;
 mod date_bounds;
 mod decimal_kernel;

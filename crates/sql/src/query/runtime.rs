@@ -70,6 +70,8 @@ impl Runtime {
         // Rows of a small table or a series come in its order where nothing else is asked for, as in PostgreSQL. Scans of
         // large tables have several partitions by themselves.
         options.optimizer.enable_round_robin_repartition = false;
+        // It would take two scans of a table for the same, though each may have only the rows of its index (`index_scans`).
+        options.optimizer.enable_unions_to_filter = false;
         // The plan below an aggregate may say that a column can be NULL where the logical plan says that it cannot
         // (a cast of `row_number()`). That costs nothing, and the check makes it an error.
         options.execution.skip_physical_aggregate_schema_check = true;
