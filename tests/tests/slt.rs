@@ -158,7 +158,7 @@ impl Layout {
     fn left_out(self) -> &'static [&'static str] {
         match self {
             Layout::OneShard => &[],
-            Layout::ManyShards | Layout::Spilling => &["admission.slt"],
+            Layout::ManyShards | Layout::Spilling => &["admission.slt", "catalog_renewal.slt"],
             // Builds of indexes, and indexes that only the row executor reads.
             Layout::DataFusion => &[
                 "inverted_indexes.slt",

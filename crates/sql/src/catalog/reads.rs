@@ -4,16 +4,19 @@
 //! all catalogs note what its thread asks of them, **also what they do not find**. The plan holds for each picture that gives the
 //! same answers. Descriptors are compared by their addresses, which are not used again while the plan keeps its own picture.
 //!
-//! A new map of [`Catalog`] has to `note` its reads, and to be compared in `Read::is_same`.
+//! The rows of system catalogs are kept in the same way (`query::catalog_sections`).
+//!
+//! A new map of [`Catalog`] has to `note` its reads, and to be compared in `Read::is_same` and, if it goes by ids, in [`Difference::between`].
 
-use super::Catalog;
 use super::descriptor::{NamedType, ObjectId, Role};
 use super::id_map::IdMap;
 use super::lookups::Key;
 use super::row_types::relations_within;
+use super::{Catalog, table_index_names};
 use rustc_hash::FxHashSet;
 use std::any::TypeId;
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -25,6 +28,13 @@ pub struct CatalogReads {
     reads: Box<[Read]>,
     /// The last picture that was compared: twice the number of its last change, and one more if it was the same.
     verdict: AtomicU64,
+}
+
+/// Two pictures, prepared for comparing thousands of reads.
+pub struct Difference<'a> {
+    pictures: [&'a Catalog; 2],
+    /// By all other ids, both find the same.
+    ids: BTreeSet<ObjectId>,
 }
 
 /// Notes the reads of its thread, so it cannot be kept over an await. Those within another one count for that, too.
@@ -64,6 +74,29 @@ impl CatalogReads {
         let are_same = self.reads.iter().all(|it| it.is_same(read_in, now));
         (self.verdict).store(2 * now.last_change + u64::from(are_same), Relaxed);
         are_same
+    }
+}
+
+impl<'a> Difference<'a> {
+    pub fn between(a: &'a Catalog, b: &'a Catalog) -> Difference<'a> {
+        let (pictures, mut ids) = ([a, b], a.unshared(b));
+        for id in ids.clone() {
+            for table in pictures.iter().filter_map(|it| it.table(id)) {
+                ids.extend(table_index_names(table).map(|(_, index)| index));
+                ids.extend(table.constraint_oids());
+            }
+        }
+        ids.extend(a.materialized.unshared(&b.materialized));
+        ids.extend(a.column_types.symmetric_difference(&b.column_types));
+        Difference { pictures, ids }
+    }
+
+    /// Whether the pictures may answer one of the reads differently.
+    pub fn concerns(&self, reads: &CatalogReads) -> bool {
+        reads.reads.iter().any(|read| match read {
+            Read::Object(id) => self.ids.contains(id),
+            other => !other.is_same(self.pictures[0], self.pictures[1]),
+        })
     }
 }
 

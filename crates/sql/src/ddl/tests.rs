@@ -631,6 +631,19 @@ async fn a_lookup_in_a_catalog_finds_what_a_scan_does() {
     let context = w.context(w.shared.current()).await;
     let mut lookups = 0;
     for table in crate::pg_catalog::virtual_tables().iter() {
+        let sections = table.sections(&context);
+        if sections.len() > 1 {
+            let counts = sections
+                .iter()
+                .map(|it| table.rows_in(it, &context).unwrap().len());
+            let all = table.all_rows(&context).unwrap();
+            assert_eq!(
+                counts.sum::<usize>(),
+                all.len(),
+                "sections of {}",
+                table.name
+            );
+        }
         for column in (0..table.columns.len()).filter(|column| table.is_key(*column)) {
             let all = table.all_rows(&context).unwrap();
             let mut values = Vec::from_iter(all.iter().map(|row| &row[column]));

@@ -2,7 +2,7 @@
 
 use super::definitions::RowBuilder;
 use super::indexes::indexes;
-use super::keyed::Listing;
+use super::listing::Listing;
 use super::value::{bool, character, int2, int4, oid, text};
 use super::{deparse, expression_text, with_types};
 use crate::catalog::descriptor::*;

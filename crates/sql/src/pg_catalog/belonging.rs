@@ -6,6 +6,7 @@
 use super::constraints::referenced_index;
 use super::definitions::RowBuilder;
 use super::indexes::{IndexView, indexes};
+use super::listing::Listing;
 use super::partitions::parent_constraint;
 use super::policies::PG_POLICY;
 use super::relations::{PG_CLASS, PG_CONSTRAINT, PG_NAMESPACE, PG_TYPE, database};
@@ -13,7 +14,6 @@ use super::routines::{PG_PROC, PG_TRIGGER};
 use super::value::{character, int4, oid};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{IndexKey, ObjectId, Table};
-use crate::context::StatementContext;
 use std::collections::BTreeSet;
 use types::Result;
 
@@ -24,13 +24,13 @@ const PG_PUBLICATION_NAMESPACE: u32 = 6237;
 /// The id of a catalog, and that of an object in it.
 type Address = (u32, ObjectId);
 
-pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Result<()> {
+pub(super) fn dependencies(ctx: &Listing<'_>, out: &mut RowBuilder) -> Result<()> {
     let (catalog, database) = (&ctx.catalog, database(ctx));
     let mut rows = Rows { catalog, out };
-    for table in catalog.tables(database) {
+    for table in ctx.tables() {
         rows.of_table(table)?;
     }
-    for (relation, _, trigger) in catalog.triggers(database) {
+    for (relation, _, trigger) in ctx.triggers() {
         let own = (PG_TRIGGER, trigger.oid);
         rows.on(own, (PG_CLASS, relation), 'a')?;
         rows.on_columns(own, relation, &trigger.columns, 'n')?;
@@ -45,25 +45,28 @@ pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Resu
             .and_then(|it| it.original_of(trigger.oid));
         rows.on_original(own, original, relation)?;
     }
-    for view in catalog.plain_views(database) {
+    for view in ctx.plain_views() {
         rows.on((PG_CLASS, view.oid), (PG_NAMESPACE, view.schema), 'n')?;
     }
-    for sequence in catalog.sequences(database) {
+    for sequence in ctx.sequences() {
         rows.on(
             (PG_CLASS, sequence.oid),
             (PG_NAMESPACE, sequence.schema),
             'n',
         )?;
     }
-    for routine in catalog.routines(database) {
+    for routine in ctx.routines() {
         rows.on((PG_PROC, routine.oid), (PG_NAMESPACE, routine.schema), 'n')?;
     }
-    for named in catalog.named_types(database) {
+    for named in ctx.named_types() {
         let own = (PG_TYPE, named.type_oids().0);
         rows.on(own, (PG_NAMESPACE, named.schema), 'n')?;
         for check in named.domain.iter().flat_map(|it| &it.checks) {
             rows.on((PG_CONSTRAINT, check.oid), own, 'a')?;
         }
+    }
+    if !ctx.has_rest() {
+        return Ok(());
     }
     for publication in catalog.publications(database) {
         for member in &publication.members {

@@ -2,7 +2,7 @@
 
 use super::definitions::RowBuilder;
 use super::expression_text;
-use super::keyed::Listing;
+use super::listing::Listing;
 use super::value::{array, bool, character, int2_array, oid, text};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::*;
@@ -80,7 +80,9 @@ pub fn referenced_index(catalog: &Catalog, key: &ForeignKey) -> ObjectId {
 
 pub fn pg_constraint(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_constraint")?;
-    super::domains::constraints(ctx, &mut out)?;
+    if ctx.has_rest() {
+        super::domains::constraints(ctx, &mut out)?;
+    }
     for table in ctx.tables() {
         let mut add = |constraint: ObjectId,
                        name: &str,

@@ -2,7 +2,7 @@
 
 use super::attributes::default_oid;
 use super::definitions::RowBuilder;
-use super::keyed::Listing;
+use super::listing::Listing;
 use super::relations::*;
 use super::rules::{PG_REWRITE, rule_oid};
 use super::value::{character, int4, oid, text};
@@ -12,9 +12,9 @@ use types::{Result, Row};
 
 pub fn pg_description(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_description")?;
-    let database = database(ctx);
+    let (database, unkeyed) = (database(ctx), ctx.without_lookup());
     let mut add = |object: ObjectId, class: u32, sub: usize, comment: &Option<String>| {
-        let Some(comment) = comment.as_ref().filter(|_| ctx.has(object)) else {
+        let Some(comment) = comment.as_ref().filter(|_| ctx.wants(object)) else {
             return Ok(());
         };
         out.push(&[
@@ -24,7 +24,7 @@ pub fn pg_description(ctx: &Listing<'_>) -> Result<Vec<Row>> {
             ("description", text(comment)),
         ])
     };
-    for table in ctx.catalog.tables(database) {
+    for table in unkeyed.tables() {
         for policy in &table.row_security.policies {
             add(policy.oid, super::policies::PG_POLICY, 0, &policy.comment)?;
         }
@@ -47,17 +47,17 @@ pub fn pg_description(ctx: &Listing<'_>) -> Result<Vec<Row>> {
             add(*part, class, 0, &Some(comment.clone()))?;
         }
     }
-    for view in ctx.catalog.views(database) {
+    for view in unkeyed.views() {
         add(view.oid, PG_CLASS, 0, &view.comment)?;
         add(rule_oid(view.oid), PG_REWRITE, 0, &view.rule_comment)?;
         for (position, comment) in &view.column_comments {
             add(view.oid, PG_CLASS, position + 1, &Some(comment.clone()))?;
         }
     }
-    for sequence in ctx.catalog.sequences(database) {
+    for sequence in ctx.sequences() {
         add(sequence.oid, PG_CLASS, 0, &sequence.comment)?;
     }
-    for named in ctx.catalog.named_types(database) {
+    for named in unkeyed.named_types() {
         add(named.oid, PG_TYPE, 0, &named.comment)?;
         for (column, number) in named.attributes.iter().zip(1..) {
             add(
@@ -78,16 +78,19 @@ pub fn pg_description(ctx: &Listing<'_>) -> Result<Vec<Row>> {
             }
         }
     }
-    for routine in ctx.catalog.routines(database) {
+    for routine in ctx.routines() {
         add(routine.oid, super::routines::PG_PROC, 0, &routine.comment)?;
     }
-    for (.., trigger) in ctx.catalog.triggers(database) {
+    for (.., trigger) in unkeyed.triggers() {
         add(
             trigger.oid,
             super::routines::PG_TRIGGER,
             0,
             &trigger.comment,
         )?;
+    }
+    if !ctx.has_rest() {
+        return Ok(out.rows);
     }
     for (_, rule) in ctx.catalog.rules(database) {
         add(rule.oid, PG_REWRITE, 0, &rule.comment)?;
@@ -129,20 +132,21 @@ pub fn pg_description(ctx: &Listing<'_>) -> Result<Vec<Row>> {
 
 /// The dependencies that reflection asks for: owned sequences, defaults that take values from sequences, and
 /// the parts of tables. pg_dump orders what it writes by them.
-pub fn pg_depend(ctx: &StatementContext) -> Result<Vec<Row>> {
+pub fn pg_depend(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_depend")?;
     super::belonging::dependencies(ctx, &mut out)?;
     super::policies::dependencies(ctx, &mut out)?;
     super::user_types::dependencies(ctx, &mut out)?;
     super::routines::add_dependencies(ctx, &mut out)?;
-    super::extensions::dependencies(ctx, &mut out)?;
-    super::rules::dependencies(ctx, &mut out)?;
-    super::lesser::dependencies(ctx, &mut out)?;
-    let database = database(ctx);
-    for view in ctx.catalog.views(database) {
+    if ctx.has_rest() {
+        super::extensions::dependencies(ctx, &mut out)?;
+        super::rules::dependencies(ctx, &mut out)?;
+        super::lesser::dependencies(ctx, &mut out)?;
+    }
+    for view in ctx.views() {
         view_dependencies(ctx, view, &mut out)?;
     }
-    for sequence in ctx.catalog.sequences(database) {
+    for sequence in ctx.sequences() {
         let Some((table, position)) = sequence.owned_by else {
             continue;
         };
@@ -160,7 +164,7 @@ pub fn pg_depend(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("deptype", character(if identity { 'i' } else { 'a' })),
         ])?;
     }
-    for table in ctx.catalog.tables(database) {
+    for table in ctx.tables() {
         for (position, column) in table.live_columns() {
             if column.default.is_some() || column.generated.is_some() {
                 out.push(&[

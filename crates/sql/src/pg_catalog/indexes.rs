@@ -2,7 +2,7 @@
 
 use super::definitions::RowBuilder;
 use super::expression_text;
-use super::keyed::Listing;
+use super::listing::Listing;
 use super::operator_classes;
 use super::value::{bool, int2, int2_vector, oid, oid_vector, text};
 use crate::catalog::descriptor::*;

@@ -5,7 +5,7 @@ use super::constraints::referenced_index;
 use super::definitions::RowBuilder;
 use super::expression_text;
 use super::indexes::indexes;
-use super::keyed::Listing;
+use super::listing::Listing;
 use super::relations::is_of_other_session;
 use super::relations::{database, role_name, schema_name};
 use super::value::{int4, optional_text, text};
@@ -605,9 +605,9 @@ pub fn views(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     Ok(out.rows)
 }
 
-pub fn sequences(ctx: &StatementContext) -> Result<Vec<Row>> {
+pub fn sequences(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "sequences")?;
-    for sequence in ctx.catalog.sequences(database(ctx)) {
+    for sequence in ctx.sequences() {
         let owner = sequence
             .owned_by
             .and_then(|(table, at)| ctx.catalog.table(table)?.columns.get(at));

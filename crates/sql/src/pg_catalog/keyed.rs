@@ -2,19 +2,19 @@
 //!
 //! A migration alters a table, asks the catalogs about the next one, and so on. To make all rows again after each definition
 //! would take time in proportion to the square of the number of tables. So the functions that make these catalogs' rows take
-//! a [`Listing`], which names either all objects or those that some values of a [`Key`] lead to.
+//! a [`Listing`], which names either a [`Section`] of the objects or those that some values of a [`Key`] lead to.
 //!
-//! **Guarantee:** a listing for some values gives all rows that have them, in the order of the whole. It may give more.
+//! **Guarantee:** a listing for some values gives all rows that have them, those of one object in their order. It may give more.
 
-use super::definitions::{Definition, definitions};
+use super::definitions::definitions;
+use super::listing::{Listing, Scope, Section};
 use super::relations::database;
 use super::{VirtualTable, attributes, constraints, dependencies, indexes, information_schema};
-use super::{grants, relations, server, user_types};
-use crate::catalog::descriptor::{NamedType, ObjectId, Sequence, Table, View};
+use super::{grants, relations, routines, server, user_types};
+use crate::catalog::descriptor::ObjectId;
 use crate::catalog::row_types::DERIVED_ID_STEP;
 use crate::context::StatementContext;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use types::{Datum, Result, Row};
 
 /// How a column's values lead to objects.
@@ -135,7 +135,50 @@ const KEYED: &[Keyed] = &[
         rows: information_schema::referential_constraints,
         keys: &[("constraint_name", Key::ConstraintName)],
     },
+    Keyed {
+        name: "pg_depend",
+        rows: dependencies::pg_depend,
+        keys: &[],
+    },
+    Keyed {
+        name: "pg_proc",
+        rows: routines::pg_proc,
+        keys: &[],
+    },
+    Keyed {
+        name: "pg_trigger",
+        rows: routines::pg_trigger,
+        keys: &[("tgrelid", Key::Id)],
+    },
+    Keyed {
+        name: "pg_sequence",
+        rows: relations::pg_sequence,
+        keys: &[("seqrelid", Key::Id)],
+    },
+    Keyed {
+        name: "sequences",
+        rows: information_schema::sequences,
+        keys: &[("sequence_name", Key::RelationName)],
+    },
+    Keyed {
+        name: "triggers",
+        rows: routines::triggers,
+        keys: &[("event_object_table", Key::RelationName)],
+    },
+    Keyed {
+        name: "routines",
+        rows: routines::routines,
+        keys: &[],
+    },
+    Keyed {
+        name: "parameters",
+        rows: routines::parameters,
+        keys: &[],
+    },
 ];
+
+/// These list [`Section::Rest`] first, the others last.
+const REST_FIRST: &[&str] = &["pg_constraint", "pg_proc", "pg_type"];
 
 impl Keyed {
     /// By its name in `pg_catalog` or `information_schema`, which have none in common.
@@ -154,6 +197,33 @@ impl VirtualTable {
         let name = self.columns[column].0;
         let (_, key) = keyed.keys.iter().find(|(own, _)| *own == name)?;
         Some((keyed, *key))
+    }
+
+    /// In the order of their rows. A catalog that cannot list single objects has only the rest.
+    pub(crate) fn sections(&self, ctx: &StatementContext) -> Vec<Section> {
+        let mut sections = self
+            .keyed()
+            .map_or_else(Vec::new, |_| Section::of_objects(ctx));
+        match REST_FIRST.contains(&self.name) {
+            true => sections.insert(0, Section::Rest),
+            false => sections.push(Section::Rest),
+        }
+        sections
+    }
+
+    /// Without what `statistics` adds to them.
+    pub(crate) fn rows_in(&self, section: &Section, ctx: &StatementContext) -> Result<Vec<Row>> {
+        let scope = Scope::Section(section);
+        let rows = match self.keyed() {
+            Some(keyed) => (keyed.rows)(&Listing { ctx, scope })?,
+            None => (self.rows)(ctx)?,
+        };
+        Ok(grants::complete(self, ctx, rows))
+    }
+
+    /// Whether any column [is a key](VirtualTable::is_key).
+    pub fn has_keys(&self) -> bool {
+        self.keyed().is_some_and(|it| !it.keys.is_empty())
     }
 
     /// Whether [`VirtualTable::rows_with`] can look this column up.
@@ -189,8 +259,9 @@ impl VirtualTable {
                 _ => return Ok(None),
             }
         }
-        let only = Some(only);
-        let rows = (keyed.rows)(&Listing { ctx, only })?;
+        let only = Vec::from_iter(only);
+        let scope = Scope::Found(&only);
+        let rows = (keyed.rows)(&Listing { ctx, scope })?;
         Ok(Some(grants::complete(self, ctx, rows)))
     }
 }
@@ -225,79 +296,4 @@ fn types_named(ctx: &StatementContext, name: &str) -> Result<Vec<ObjectId>> {
     let built_in = user_types::built_in_types()?.filter(|(_, own, _)| *own == name);
     found.extend(built_in.map(|(id, ..)| id));
     Ok(found)
-}
-
-/// The objects of the statement's database that a catalog is to list.
-pub struct Listing<'a> {
-    ctx: &'a StatementContext,
-    /// `None`: all.
-    only: Option<BTreeSet<ObjectId>>,
-}
-
-impl std::ops::Deref for Listing<'_> {
-    type Target = StatementContext;
-
-    fn deref(&self) -> &StatementContext {
-        self.ctx
-    }
-}
-
-impl<'a> Listing<'a> {
-    pub fn all(ctx: &'a StatementContext) -> Listing<'a> {
-        Listing { ctx, only: None }
-    }
-
-    pub fn has(&self, id: ObjectId) -> bool {
-        self.only.as_ref().is_none_or(|only| only.contains(&id))
-    }
-
-    /// With materialized views.
-    pub fn tables(&self) -> Vec<&'a Arc<Table>> {
-        let (catalog, database) = (&self.ctx.catalog, database(self));
-        self.among(catalog.tables(database), |id| {
-            catalog.table(id).filter(|it| it.database == database)
-        })
-    }
-
-    pub fn plain_tables(&self) -> impl Iterator<Item = &'a Arc<Table>> + use<'a> {
-        let tables = self.tables().into_iter();
-        tables.filter(|table| table.materialized.is_none())
-    }
-
-    pub fn plain_views(&self) -> Vec<&'a Arc<View>> {
-        let (catalog, database) = (&self.ctx.catalog, database(self));
-        self.among(catalog.plain_views(database), |id| {
-            catalog.view(id).filter(|it| it.database == database)
-        })
-    }
-
-    pub fn sequences(&self) -> Vec<&'a Arc<Sequence>> {
-        let (catalog, database) = (&self.ctx.catalog, database(self));
-        self.among(catalog.sequences(database), |id| {
-            catalog.sequence(id).filter(|it| it.database == database)
-        })
-    }
-
-    pub fn named_types(&self) -> impl Iterator<Item = &'a Arc<NamedType>> {
-        self.ctx.catalog.named_types(database(self)).filter(|it| {
-            let ids = [it.oid, it.type_oids().0, it.type_oids().1];
-            ids.into_iter().chain(it.class_oid()).any(|id| self.has(id))
-        })
-    }
-
-    /// The catalogs themselves.
-    pub fn definitions(&self) -> impl Iterator<Item = &'static Definition> {
-        definitions().iter().filter(|it| self.has(it.oid))
-    }
-
-    fn among<T>(
-        &self,
-        all: impl Iterator<Item = T>,
-        by_id: impl Fn(ObjectId) -> Option<T>,
-    ) -> Vec<T> {
-        match &self.only {
-            None => all.collect(),
-            Some(only) => only.iter().copied().filter_map(by_id).collect(),
-        }
-    }
 }

@@ -20,6 +20,7 @@ pub(crate) mod information_schema;
 mod keyed;
 pub mod keywords;
 pub(crate) mod lesser;
+pub(crate) mod listing;
 pub mod names;
 pub mod operator_classes;
 pub(crate) mod partition_constraints;
@@ -74,11 +75,6 @@ impl VirtualTable {
             Some(keyed) => keyed.all_rows(ctx),
             None => (self.rows)(ctx),
         }
-    }
-
-    /// Whether its rows can be made for single objects.
-    pub fn has_keys(&self) -> bool {
-        self.keyed().is_some()
     }
 
     fn keyed(&self) -> Option<&'static keyed::Keyed> {
@@ -144,14 +140,7 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
     ),
     ("pg_catalog", "pg_enum", user_types::pg_enum),
     ("pg_catalog", "pg_range", user_types::pg_range),
-    ("pg_catalog", "pg_proc", routines::pg_proc),
     ("pg_catalog", "pg_aggregate", routines::pg_aggregate),
-    ("pg_catalog", "pg_trigger", routines::pg_trigger),
-    ("information_schema", "routines", routines::routines),
-    ("information_schema", "parameters", routines::parameters),
-    ("information_schema", "triggers", routines::triggers),
-    ("pg_catalog", "pg_sequence", relations::pg_sequence),
-    ("pg_catalog", "pg_depend", dependencies::pg_depend),
     (
         "pg_catalog",
         "pg_shdepend",
@@ -363,10 +352,5 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
         "information_schema",
         "column_column_usage",
         usage::generated_columns,
-    ),
-    (
-        "information_schema",
-        "sequences",
-        information_schema::sequences,
     ),
 ];

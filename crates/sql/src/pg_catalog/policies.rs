@@ -1,6 +1,7 @@
 //! Catalogs of row-level security.
 
 use super::definitions::RowBuilder;
+use super::listing::Listing;
 use super::relations::{PG_CLASS, database, schema_name};
 use super::value::*;
 use super::{expression_text, with_types};
@@ -96,8 +97,16 @@ pub fn pg_policies(ctx: &StatementContext) -> Result<Vec<Row>> {
 }
 
 /// Their rows of `pg_depend`.
-pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Result<()> {
-    for (table, policy) in all(ctx) {
+pub(super) fn dependencies(ctx: &Listing<'_>, out: &mut RowBuilder) -> Result<()> {
+    let tables = ctx.tables().into_iter();
+    let policies = tables.flat_map(|table| {
+        table
+            .row_security
+            .policies
+            .iter()
+            .map(move |it| (table, it))
+    });
+    for (table, policy) in policies {
         let named: std::collections::BTreeSet<_> = policy
             .depends_on
             .iter()

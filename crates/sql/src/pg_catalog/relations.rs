@@ -2,7 +2,7 @@
 
 use super::definitions::RowBuilder;
 use super::indexes::indexes;
-use super::keyed::Listing;
+use super::listing::Listing;
 use super::value::{bool, character, int2, oid, text};
 use crate::catalog::descriptor::*;
 use crate::catalog::row_types::row_type_oid;
@@ -213,9 +213,9 @@ pub fn pg_class(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     Ok(out.rows)
 }
 
-pub fn pg_sequence(ctx: &StatementContext) -> Result<Vec<Row>> {
+pub fn pg_sequence(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_sequence")?;
-    for sequence in ctx.catalog.sequences(database(ctx)) {
+    for sequence in ctx.sequences() {
         out.push(&[
             ("seqrelid", oid(sequence.oid)),
             ("seqtypid", oid(sequence.sql_type.oid())),

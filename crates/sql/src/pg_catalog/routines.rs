@@ -1,6 +1,7 @@
 //! Routines and triggers: pg_proc, pg_aggregate, pg_trigger, and their views in `information_schema`.
 
 use super::definitions::{self, RowBuilder};
+use super::listing::Listing;
 use super::relations::database;
 use super::value::*;
 use super::{function_names, routine_text};
@@ -38,16 +39,15 @@ pub(crate) fn is_built_in(name: &str) -> bool {
     built_in().any(|it| it.name == name)
 }
 
-pub fn pg_proc(ctx: &StatementContext) -> Result<Vec<Row>> {
+pub fn pg_proc(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_proc")?;
-    out.rows = definitions::pg_proc(ctx)?;
-    static UNLISTED: LazyLock<Result<Vec<Row>>> = LazyLock::new(unlisted_rows);
-    out.rows.extend(UNLISTED.clone()?);
-    let built_in: Vec<&Arc<Routine>> = built_in().collect();
-    for it in built_in
-        .into_iter()
-        .chain(ctx.catalog.routines(database(ctx)))
-    {
+    if ctx.has_rest() {
+        static UNLISTED: LazyLock<Result<Vec<Row>>> = LazyLock::new(unlisted_rows);
+        out.rows = definitions::pg_proc(ctx)?;
+        out.rows.extend(UNLISTED.clone()?);
+    }
+    let built_in: Vec<&Arc<Routine>> = built_in().filter(|_| ctx.has_rest()).collect();
+    for it in built_in.into_iter().chain(ctx.routines()) {
         let all = || it.parameters.iter();
         let has_modes = all().any(|it| it.mode != Mode::In);
         let variadic = all().find(|it| it.mode == Mode::Variadic).map(|it| {
@@ -222,9 +222,9 @@ pub fn pg_aggregate(ctx: &StatementContext) -> Result<Vec<Row>> {
     Ok(out.rows)
 }
 
-pub fn pg_trigger(ctx: &StatementContext) -> Result<Vec<Row>> {
+pub fn pg_trigger(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_trigger")?;
-    for (relation, _, it) in ctx.catalog.triggers(database(ctx)) {
+    for (relation, _, it) in ctx.triggers() {
         let timing = match it.timing {
             Timing::After => 0,
             Timing::Before => 2,
@@ -285,7 +285,7 @@ pub fn pg_trigger(ctx: &StatementContext) -> Result<Vec<Row>> {
 }
 
 /// Rows of pg_depend, by which pg_dump puts a routine after the types and routines that it needs, and before what calls it.
-pub(super) fn add_dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Result<()> {
+pub(super) fn add_dependencies(ctx: &Listing<'_>, out: &mut RowBuilder) -> Result<()> {
     use super::relations::PG_CLASS;
     let catalog = &ctx.catalog;
     let mut add = |class, object, needed_class, needed| {
@@ -298,7 +298,7 @@ pub(super) fn add_dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> 
         ])
     };
     let mut callers: Vec<(u32, u32, &String)> = Vec::new();
-    for routine in catalog.routines(database(ctx)) {
+    for routine in ctx.routines() {
         for needed in routine
             .types()
             .filter_map(|it| Some(catalog.listed_type(&ctx.settings, it)?.0.type_oids().0))
@@ -316,7 +316,7 @@ pub(super) fn add_dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> 
         }
         callers.extend(routine.texts().map(|text| (PG_PROC, routine.oid, text)));
     }
-    for table in catalog.tables(database(ctx)) {
+    for table in ctx.tables() {
         for (position, column) in table.live_columns() {
             let own = super::attributes::default_oid(table.oid, position);
             callers.extend(
@@ -335,11 +335,11 @@ pub(super) fn add_dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> 
         );
     }
     callers.extend(
-        catalog
-            .views(database(ctx))
+        ctx.views()
+            .into_iter()
             .map(|it| (PG_CLASS, it.oid, &it.query)),
     );
-    for named in catalog.named_types(database(ctx)) {
+    for named in ctx.named_types() {
         if let Some(domain) = &named.domain {
             callers.extend(domain.default.iter().map(|text| (PG_TYPE, named.oid, text)));
             callers.extend(
@@ -359,8 +359,7 @@ pub(super) fn add_dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> 
             }
         }
     }
-    catalog
-        .triggers(database(ctx))
+    ctx.triggers()
         .try_for_each(|(.., it)| add(PG_TRIGGER, it.oid, PG_PROC, it.function))
 }
 
@@ -403,10 +402,10 @@ fn specific(
     )
 }
 
-pub fn routines(ctx: &StatementContext) -> Result<Vec<Row>> {
+pub fn routines(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("information_schema", "routines")?;
     let yes = |is: bool| text(if is { "YES" } else { "NO" });
-    for it in ctx.catalog.routines(database(ctx)) {
+    for it in ctx.routines() {
         let (mut row, returns) = specific(ctx, it, it.returns);
         if it.kind != RoutineKind::Procedure {
             row.extend(
@@ -452,9 +451,9 @@ pub fn routines(ctx: &StatementContext) -> Result<Vec<Row>> {
     Ok(out.rows)
 }
 
-pub fn parameters(ctx: &StatementContext) -> Result<Vec<Row>> {
+pub fn parameters(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("information_schema", "parameters")?;
-    for routine in ctx.catalog.routines(database(ctx)) {
+    for routine in ctx.routines() {
         for (number, it) in (1..).zip(&routine.parameters) {
             let (mut row, own) = specific(ctx, routine, it.type_oid);
             row.extend(["data_type", "udt_schema", "udt_name"].into_iter().zip(own));
@@ -476,10 +475,10 @@ pub fn parameters(ctx: &StatementContext) -> Result<Vec<Row>> {
     Ok(out.rows)
 }
 
-pub fn triggers(ctx: &StatementContext) -> Result<Vec<Row>> {
+pub fn triggers(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("information_schema", "triggers")?;
     let mut counts = std::collections::BTreeMap::new();
-    for (relation, name, it) in ctx.catalog.triggers(database(ctx)) {
+    for (relation, name, it) in ctx.triggers() {
         let schema = ctx
             .catalog
             .table(relation)

@@ -4,7 +4,7 @@
 use super::definitions::RowBuilder;
 use super::deparse;
 use super::indexes::indexes;
-use super::keyed::Listing;
+use super::listing::Listing;
 use super::relations::{PG_AUTHID, PG_DATABASE, database, role_name, schema_name};
 use super::value::{array, bool, character, oid, optional_text, text};
 use super::with_types;

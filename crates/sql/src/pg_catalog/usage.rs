@@ -3,7 +3,7 @@
 use super::belonging::columns_read;
 use super::definitions::RowBuilder;
 use super::information_schema::{SCHEMA, shown_tables, shown_views};
-use super::keyed::Listing;
+use super::listing::Listing;
 use super::relations::schema_name;
 use super::value::text;
 use crate::catalog::descriptor::ObjectId;

@@ -1,7 +1,7 @@
 //! Types: pg_type, which has those that users made after the built-in ones, and pg_enum.
 
 use super::definitions::{self, RowBuilder};
-use super::keyed::Listing;
+use super::listing::Listing;
 use super::relations::{PG_CLASS, PG_TYPE};
 use super::relations::{database, schema_oid};
 use super::value::{bool, character, int4, oid, text};
@@ -27,7 +27,7 @@ const ARRAY_SUBSCRIPT_HANDLER: u32 = 6179;
 
 pub fn pg_type(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_type")?;
-    let built_in = built_in_types()?.filter(|(id, ..)| ctx.has(*id));
+    let built_in = built_in_types()?.filter(|(id, ..)| ctx.has_rest() && ctx.wants(*id));
     out.rows = built_in.map(|(.., row)| row.clone()).collect();
     row_types_of_catalogs(ctx, &mut out)?;
     let (catalog, database) = (&ctx.catalog, database(ctx));
@@ -40,12 +40,13 @@ pub fn pg_type(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let of_extensions = catalog
         .extensions(database)
         .iter()
+        .filter(|_| ctx.has_rest())
         .flat_map(|own| own.types());
     for named in ctx
         .named_types()
         .cloned()
-        .chain(row_types)
         .chain(of_extensions)
+        .chain(row_types)
     {
         let (own, array) = named.type_oids();
         let (kind, functions) = match kind_and_functions(&named.sql_type)? {
@@ -177,7 +178,7 @@ fn type_row(
 }
 
 /// Rows of `pg_depend` from types and tables to the types that they are made of, by which pg_dump orders them.
-pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Result<()> {
+pub(super) fn dependencies(ctx: &Listing<'_>, out: &mut RowBuilder) -> Result<()> {
     let mut add = |class, object, on, kind| {
         out.push(&[
             ("classid", oid(class)),
@@ -187,7 +188,7 @@ pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Resu
             ("deptype", character(kind)),
         ])
     };
-    for named in ctx.catalog.named_types(database(ctx)) {
+    for named in ctx.named_types() {
         let (own, array) = named.type_oids();
         add(PG_TYPE, array, own, 'i')?;
         let (class, object) = named
@@ -206,7 +207,7 @@ pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Resu
             }
         }
     }
-    for table in ctx.catalog.tables(database(ctx)) {
+    for table in ctx.tables() {
         for (position, column) in table.live_columns() {
             if ctx
                 .catalog
@@ -224,11 +225,11 @@ pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Resu
             }
         }
     }
-    let columns = ctx.catalog.tables(database(ctx)).flat_map(|table| {
+    let columns = ctx.tables().into_iter().flat_map(|table| {
         let columns = table.live_columns();
         columns.filter_map(|(_, it)| Some((PG_CLASS, table.oid, relation_of_rows(&it.sql_type)?)))
     });
-    let parts = ctx.catalog.named_types(database(ctx)).flat_map(|named| {
+    let parts = ctx.named_types().flat_map(|named| {
         let parts = named.parts();
         parts.filter_map(|it| Some((PG_TYPE, named.oid, relation_of_rows(&it.sql_type)?)))
     });

@@ -1,22 +1,25 @@
 //! The rows of the large system catalogs, kept between queries.
 //!
 //! Tools ask about one table after the other. To make all of `pg_attribute` for each of their queries would take time in
-//! proportion to the square of the number of tables. So the last rows of each catalog stay, for as long as the same role with
-//! the same search path asks about the same definitions.
+//! proportion to the square of the number of tables. So the last rows of each catalog stay, for the same role with
+//! the same settings.
 //!
 //! After a definition they are *outdated*. The row executor then still takes its estimates from them, and has the rows that it
 //! looks up made one object at a time (`pg_catalog::keyed`), until that has cost as much as to make all.
+//! Any other query has them renewed where the definitions concern them (`catalog_sections`).
 
+use super::catalog_sections::CatalogSections;
+use super::virtual_table::VirtualData;
 use crate::arrow_bridge::datum_at;
 use crate::catalog::Catalog;
 use crate::context::{ExprSettings, StatementContext};
 use crate::direct::copy;
 use crate::pg_catalog::VirtualTable;
 use crate::rows::{HashIndex, hash_of};
+use crate::statistics::views::with_row_counts;
 use datafusion::arrow::record_batch::RecordBatch;
 use parking_lot::Mutex;
 use rustc_hash::FxHashSet;
-use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
@@ -47,6 +50,8 @@ const KEPT: &[&str] = &[
 ];
 /// Of all kept rows: enough for some ten thousand tables.
 const MAX_BYTES: usize = 64 << 20;
+/// Of one catalog: a session takes turns with routines that have their own role or search path.
+const MAX_ENTRIES: usize = 4;
 
 /// `pg_class` has the row counts of statistics, which other nodes may change.
 const WITH_ROW_COUNTS: &str = "pg_class";
@@ -62,6 +67,8 @@ pub(crate) struct CatalogRows {
     indexes: Vec<OnceLock<HashIndex>>,
     /// Of the columns that were read: a datum is copied much faster than it is made. None unless the rows are kept.
     datums: Vec<OnceLock<Vec<Datum>>>,
+    /// Values that were read without those. A few do not pay for whole columns.
+    read_singly: AtomicUsize,
     /// Lookups and their rows, since these are outdated.
     made_singly: AtomicUsize,
 }
@@ -88,10 +95,21 @@ impl CatalogRows {
         CatalogRows {
             indexes: vec![OnceLock::new(); batch.num_columns()],
             datums: vec![OnceLock::new(); kept_columns],
+            read_singly: AtomicUsize::new(0),
             made_singly: AtomicUsize::new(0),
             table,
             batch,
         }
+    }
+
+    /// The same rows keep their indexes.
+    fn renewed(self: Arc<Self>, batch: RecordBatch) -> Arc<CatalogRows> {
+        let mut columns = self.batch.columns().iter().zip(batch.columns());
+        if columns.all(|(old, new)| Arc::ptr_eq(old, new) || old == new) {
+            self.made_singly.store(0, Relaxed);
+            return self;
+        }
+        Arc::new(CatalogRows::new(Arc::clone(&self.table), batch))
     }
 
     fn made(&self, column: usize, row: usize) -> Datum {
@@ -101,7 +119,12 @@ impl CatalogRows {
 
     /// Puts a value in its place.
     pub fn read(&self, column: usize, row: usize, place: &mut Datum) {
-        match self.datums.get(column) {
+        let pays = || self.read_singly.fetch_add(1, Relaxed) >= self.batch.num_rows();
+        match self
+            .datums
+            .get(column)
+            .filter(|it| it.get().is_some() || pays())
+        {
             Some(kept) => copy(place, &kept.get_or_init(|| self.all_made(column))[row]),
             None => *place = self.made(column, row),
         }
@@ -161,8 +184,8 @@ impl CatalogRows {
 
 #[derive(Debug, Default)]
 pub(crate) struct CatalogCache {
-    /// By the catalog's object id.
-    entries: Mutex<BTreeMap<u32, Entry>>,
+    /// The last renewed comes first.
+    entries: Mutex<Vec<Entry>>,
 }
 
 #[derive(Debug)]
@@ -171,6 +194,29 @@ struct Entry {
     catalog: Weak<Catalog>,
     settings: Arc<ExprSettings>,
     rows: Arc<CatalogRows>,
+    /// They share their columns with the rows, except for row counts.
+    sections: Arc<CatalogSections>,
+    bytes: usize,
+}
+
+impl Entry {
+    fn is_for(&self, table: &VirtualTable, now: &ExprSettings) -> bool {
+        let then = &self.settings;
+        self.rows.table.oid == table.oid
+            && then.authority == now.authority
+            && then.database == now.database
+            && then.user == now.user
+            && then.search_path == now.search_path
+            && then.style == now.style
+            && then.time_zone.name == now.time_zone.name
+    }
+
+    fn is_current(&self, ctx: &StatementContext) -> bool {
+        let age_micros = ctx.settings.statement_micros - self.settings.statement_micros;
+        self.catalog.as_ptr() == Arc::as_ptr(&ctx.catalog)
+            && (self.rows.table.name != WITH_ROW_COUNTS
+                || age_micros < crate::statistics::RELOAD_MICROS)
+    }
 }
 
 impl CatalogCache {
@@ -181,50 +227,73 @@ impl CatalogCache {
     /// The rows that were last made of it.
     pub fn last(&self, table: &VirtualTable, ctx: &StatementContext) -> Option<CatalogSource> {
         let entries = self.entries.lock();
-        let entry = entries.get(&table.oid)?;
-        let (then, now) = (&entry.settings, &ctx.settings);
-        let is_same = entry.catalog.as_ptr() == Arc::as_ptr(&ctx.catalog)
-            && then.database == now.database
-            && then.user == now.user
-            && (table.name != WITH_ROW_COUNTS
-                || now.statement_micros - then.statement_micros < crate::statistics::RELOAD_MICROS)
-            && then.search_path == now.search_path;
+        let own = entries.iter().find(|it| it.is_for(table, &ctx.settings));
+        let entry = own.or_else(|| entries.iter().find(|it| it.rows.table.oid == table.oid))?;
         Some(CatalogSource {
             rows: Arc::clone(&entry.rows),
-            is_outdated: !is_same,
+            is_outdated: !own.is_some_and(|it| it.is_current(ctx)),
         })
     }
 
     pub fn forget_row_counts(&self) {
-        for entry in self.entries.lock().values_mut() {
+        for entry in self.entries.lock().iter_mut() {
             if entry.rows.table.name == WITH_ROW_COUNTS {
                 entry.catalog = Weak::new();
             }
         }
     }
 
-    pub fn put(&self, table: &VirtualTable, ctx: &StatementContext, rows: Arc<CatalogRows>) {
-        let mut entries = self.entries.lock();
-        let is_current = |entry: &Entry| entry.catalog.as_ptr() == Arc::as_ptr(&ctx.catalog);
-        let fits = |entries: &BTreeMap<u32, Entry>| {
-            let all = entries.values().map(|entry| &entry.rows).chain([&rows]);
-            let bytes = all.map(|rows| rows.batch.get_array_memory_size());
-            bytes.sum::<usize>() <= MAX_BYTES
+    /// All rows of a catalog that is kept.
+    pub(super) async fn current(
+        &self,
+        data: &VirtualData,
+        ctx: &StatementContext,
+    ) -> types::Result<Arc<CatalogRows>> {
+        let table = &data.table;
+        let (sections, rows) = match self
+            .entries
+            .lock()
+            .iter()
+            .find(|it| it.is_for(table, &ctx.settings))
+        {
+            Some(last) if last.is_current(ctx) => return Ok(Arc::clone(&last.rows)),
+            Some(last) => (Arc::clone(&last.sections), Some(Arc::clone(&last.rows))),
+            None => (Arc::new(CatalogSections::empty(data, ctx)), None),
         };
-        entries.remove(&table.oid);
-        entries.retain(|_, entry| is_current(entry) || entry.rows.table.has_keys());
-        if !fits(&entries) {
-            entries.retain(|_, entry| is_current(entry));
-        }
-        if fits(&entries) {
-            entries.insert(
-                table.oid,
-                Entry {
-                    catalog: Arc::downgrade(&ctx.catalog),
-                    settings: Arc::clone(&ctx.settings),
-                    rows,
-                },
-            );
-        }
+        ctx.pause().await?;
+        let sections = Arc::new(sections.renewed(data, ctx)?);
+        let batch = match table.name {
+            WITH_ROW_COUNTS => Box::pin(with_row_counts(&sections.batch, ctx)).await?,
+            _ => sections.batch.clone(),
+        };
+        let bytes = batch.get_array_memory_size() + sections.picture.copy_bytes();
+        let rows = match rows {
+            Some(last) => last.renewed(batch),
+            None => Arc::new(CatalogRows::new(Arc::clone(table), batch)),
+        };
+        self.put(Entry {
+            catalog: Arc::downgrade(&ctx.catalog),
+            settings: Arc::clone(&ctx.settings),
+            rows: Arc::clone(&rows),
+            sections,
+            bytes,
+        });
+        Ok(rows)
+    }
+
+    fn put(&self, entry: Entry) {
+        let (mut entries, id) = (self.entries.lock(), entry.rows.table.oid);
+        entries.retain(|it| !it.is_for(&entry.rows.table, &entry.settings));
+        entries.insert(0, entry);
+        let (mut room, mut of_table) = (MAX_BYTES, 0);
+        entries.retain(|it| {
+            let is_of_table = it.rows.table.oid == id;
+            of_table += usize::from(is_of_table);
+            let stays = it.bytes <= room && (!is_of_table || of_table <= MAX_ENTRIES);
+            if stays {
+                room -= it.bytes;
+            }
+            stays
+        });
     }
 }

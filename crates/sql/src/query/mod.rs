@@ -50,6 +50,7 @@ mod case_sums;
 pub mod casts;
 pub(crate) mod catalog_cache;
 mod catalog_lookup;
+mod catalog_sections;
 mod char_arrays;
 pub mod coerce;
 pub(crate) mod collations;

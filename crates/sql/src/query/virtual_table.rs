@@ -24,8 +24,8 @@ use std::sync::Arc;
 
 /// A virtual table as DataFusion scans it.
 pub struct VirtualData {
-    table: Arc<VirtualTable>,
-    schema: SchemaRef,
+    pub(super) table: Arc<VirtualTable>,
+    pub(super) schema: SchemaRef,
 }
 
 impl fmt::Debug for VirtualData {
@@ -55,18 +55,16 @@ impl VirtualData {
         _limit: Option<usize>,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         let context = Statement::of(state.config_options())?;
-        let all: Vec<usize> = (0..self.schema.fields().len()).collect();
+        let all = self.all_columns();
         let wanted = projection.unwrap_or(&all);
-        let cache =
-            Statement::columns(state.config_options()).filter(|_| CatalogCache::keeps(&self.table));
-        let batch = match cache {
-            Some(cache) => current(&self.table, context, cache)
-                .await
-                .map_err(external)?
-                .rows
-                .batch
-                .project(wanted)?,
-            None => self.batch(context, wanted).await?,
+        let batch = if CatalogCache::keeps(&self.table) {
+            let unshared = CatalogCache::default();
+            let cache =
+                Statement::columns(state.config_options()).map_or(&unshared, |it| &it.catalogs);
+            let rows = cache.current(self, context).await.map_err(external)?;
+            rows.batch.project(wanted)?
+        } else {
+            self.batch(context, wanted).await?
         };
         let schema = batch.schema();
         let plan = MemorySourceConfig::try_new_exec(&[vec![batch]], schema, None)?;
@@ -101,6 +99,7 @@ impl VirtualData {
         let stored = stored.or(crate::replicated::views::rows_of(&self.table, context).await);
         let stored = stored.or(crate::subscriptions::views::rows_of(&self.table, context).await);
         let stored = stored.or(crate::monitor::views::rows_of(&self.table, context).await);
+        let stored = stored.or(crate::statistics::views::rows_of(&self.table, context).await);
         let rows = match (View::of(&self.table), context.effects.cluster()) {
             _ if stored.is_some() => stored.unwrap_or(Ok(Vec::new())),
             (Some(view), cluster) => view.rows(cluster.as_deref(), context).await,
@@ -111,15 +110,19 @@ impl VirtualData {
                     .unwrap_or_else(|| self.table.all_rows(context)),
             },
         };
-        let rows =
+        let mut rows =
             crate::pg_catalog::grants::complete(&self.table, context, rows.map_err(external)?);
-
-        let mut rows = crate::statistics::views::complete(&self.table, context, rows)
-            .await
-            .map_err(external)?;
         crate::pg_catalog::server::add_last_values(&self.table, wanted, context, &mut rows)
             .await
             .map_err(external)?;
+        self.batch_of(&rows, wanted)
+    }
+
+    pub(super) fn all_columns(&self) -> Vec<usize> {
+        (0..self.table.columns.len()).collect()
+    }
+
+    pub(super) fn batch_of(&self, rows: &[types::Row], wanted: &[usize]) -> Result<RecordBatch> {
         let mut arrays = Vec::with_capacity(wanted.len());
         for index in wanted {
             let values = rows.iter().map(|row| &row[*index]);
@@ -142,7 +145,7 @@ pub(crate) async fn source(
     cache: &ColumnCache,
 ) -> types::Result<CatalogSource> {
     match cache.catalogs.last(table, ctx) {
-        Some(last) if table.has_keys() => Ok(last),
+        Some(last) if !last.is_outdated || table.has_keys() => Ok(last),
         _ => current(table, ctx, cache).await,
     }
 }
@@ -153,22 +156,16 @@ pub(crate) async fn current(
     ctx: &StatementContext,
     cache: &ColumnCache,
 ) -> types::Result<CatalogSource> {
-    let last = cache.catalogs.last(table, ctx);
-    if let Some(kept) = last.filter(|it| !it.is_outdated) {
-        return Ok(kept);
-    }
-    ctx.pause().await?;
-    let (data, all) = (
-        VirtualData::new(Arc::clone(table)),
-        Vec::from_iter(0..table.columns.len()),
-    );
-    let batch = Box::pin(data.batch(ctx, &all))
-        .await
-        .map_err(super::errors::from_datafusion)?;
-    let rows = Arc::new(CatalogRows::new(data.table, batch));
-    if CatalogCache::keeps(table) {
-        cache.catalogs.put(table, ctx, Arc::clone(&rows));
-    }
+    let data = VirtualData::new(Arc::clone(table));
+    let rows = if CatalogCache::keeps(table) {
+        cache.catalogs.current(&data, ctx).await?
+    } else {
+        ctx.pause().await?;
+        let batch = Box::pin(data.batch(ctx, &data.all_columns()))
+            .await
+            .map_err(super::errors::from_datafusion)?;
+        Arc::new(CatalogRows::new(data.table, batch))
+    };
     let is_outdated = false;
     Ok(CatalogSource { rows, is_outdated })
 }

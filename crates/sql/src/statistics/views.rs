@@ -2,44 +2,50 @@
 
 use super::store;
 use crate::access::Privileges;
+use crate::arrow_bridge::datum_at;
+use crate::catalog::table_index_names;
 use crate::context::StatementContext;
 use crate::pg_catalog::VirtualTable;
 use crate::pg_catalog::definitions::RowBuilder;
+use crate::pg_catalog::relations::database;
 use crate::pg_catalog::value::{array, int4, optional_text, text};
+use datafusion::arrow::array::{Float32Array, RecordBatch};
+use rustc_hash::FxHashMap;
+use std::sync::Arc;
 use types::{Datum, FormatContext, Result, Row, SqlType};
 
 /// From this share of the rows on, distinct values are shown as the negative share.
 const GROWING_SHARE: f64 = 0.1;
+const NOT_COUNTED: f32 = -1.0;
 
-/// The rows of a virtual table with what statistics add to them.
-pub async fn complete(
-    table: &VirtualTable,
-    ctx: &StatementContext,
-    mut rows: Vec<Row>,
-) -> Result<Vec<Row>> {
+/// `None` for other tables than `pg_stats`.
+pub async fn rows_of(table: &VirtualTable, ctx: &StatementContext) -> Option<Result<Vec<Row>>> {
     match (table.schema, table.name) {
-        ("pg_catalog", "pg_stats") => pg_stats(ctx).await,
-        ("pg_catalog", "pg_class") => {
-            let counts = store::all_analysed(&ctx.view.shards).await?;
-            let column = table
-                .columns
-                .iter()
-                .position(|(name, _)| *name == "reltuples")
-                .expect("pg_class has it");
-            for row in &mut rows {
-                let Datum::Oid(oid) = row[0] else { continue };
-                let indexed = ctx.catalog.table_of_index(oid);
-                let table = indexed.or_else(|| ctx.catalog.table(oid));
-                match table.and_then(|it| counts.get(&it.data_id)) {
-                    Some(count) => row[column] = Datum::Float4(count.rows as f32),
-                    None if indexed.is_some() => row[column] = Datum::Float4(0.0),
-                    None => {}
-                }
-            }
-            Ok(rows)
-        }
-        _ => Ok(rows),
+        ("pg_catalog", "pg_stats") => Some(pg_stats(ctx).await),
+        _ => None,
     }
+}
+
+/// All columns of `pg_class`, with `reltuples` filled in.
+pub async fn with_row_counts(classes: &RecordBatch, ctx: &StatementContext) -> Result<RecordBatch> {
+    let counts = store::all_analysed(&ctx.view.shards).await?;
+    let mut by_id = FxHashMap::default();
+    for table in ctx.catalog.tables(database(ctx)) {
+        let count = counts.get(&table.data_id).map(|it| it.rows as f32);
+        by_id.extend(count.map(|it| (table.oid, it)));
+        by_id.extend(table_index_names(table).map(|(_, index)| (index, count.unwrap_or(0.0))));
+    }
+    let shown =
+        (0..classes.num_rows()).map(
+            |row| match datum_at(classes.column(0), row, &SqlType::Oid) {
+                Ok(Datum::Oid(id)) => by_id.get(&id).copied().unwrap_or(NOT_COUNTED),
+                _ => NOT_COUNTED,
+            },
+        );
+    let (schema, mut columns) = (classes.schema(), classes.columns().to_vec());
+    let column = schema.index_of("reltuples").expect("pg_class has it");
+    columns[column] = Arc::new(Float32Array::from_iter_values(shown));
+    Ok(RecordBatch::try_new(schema, columns).expect("the column has its type and length"))
 }
 
 /// It shows values, so only of columns that the role may read in all rows.
