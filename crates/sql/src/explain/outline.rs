@@ -59,7 +59,7 @@ impl<'p> Outline<'p> {
 }
 
 impl Explainer<'_> {
-    /// Facts come with the plan if only one of its queries has some. Otherwise they stand at their queries.
+    /// Facts come with the plan where it has no branches. Otherwise each branch shows its own.
     pub fn complete<'s>(
         &'s mut self,
         outline: Outline<'s>,

@@ -1,4 +1,4 @@
-//! A large query reads through an index those tables of which it wants few rows.
+//! A large query uses indexes for the tables of which it wants few rows.
 //!
 //! Before DataFusion rewrites a plan, each scan is given the access path of the conditions above it that concern its table alone.
 //! If the statistics say that the path has few rows, they are read while the scan is planned. If they turn out to be many, the
@@ -14,7 +14,7 @@ use crate::context::StatementContext;
 use crate::direct::cursor::Reader;
 use crate::direct::rivals::Wanted;
 use crate::direct::{AccessPath, Input, Locator, Scalar};
-use crate::table_codec::Access;
+use crate::table_codec::{Access, prefix_span};
 use crate::walk::Walk;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result};
@@ -24,6 +24,7 @@ use datafusion::logical_expr::{Expr, JoinType, LogicalPlan, TableScan};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use types::Datum;
+use types::key::table_prefix;
 
 /// Of a table's rows. To fetch so many takes about as long as to scan all in the column cache.
 const MAX_SHARE: f64 = 0.01;
@@ -32,6 +33,8 @@ const MARGIN: f64 = 0.5;
 /// Whatever the size of the table.
 const MAX_ROWS: f64 = 100_000.0;
 const MAX_BYTES: usize = 16 << 20;
+/// Of a table that other nodes hold. Each hundred rows take an exchange, and those nodes would scan it themselves.
+const MAX_FAR_ROWS: f64 = 2000.0;
 
 /// The way to the rows of a scan in one execution.
 pub(super) struct IndexScan {
@@ -208,7 +211,8 @@ impl IndexScan {
             .iter()
             .map(|it| it.share(&statistics, params, ctx))
             .sum();
-        let most = MAX_ROWS.min(statistics.rows * MAX_SHARE);
+        let is_far = (ctx.view.shards).is_any_elsewhere(&prefix_span(&table_prefix(table.data_id)));
+        let most = (statistics.rows * MAX_SHARE).min(if is_far { MAX_FAR_ROWS } else { MAX_ROWS });
         if is_range && is_bounded || statistics.rows * share > most * MARGIN {
             return Ok(None);
         }

@@ -204,7 +204,7 @@ impl Session {
             _ => (0, None),
         };
         let (nanos, counts) = (timer.nanos(), profile.finish());
-        // The queries of a change are planned within the time of its node.
+        // The queries of a change, and the subplans of DataFusion, are planned within the time of a node.
         let is_query =
             matches!(&counts.statement, Some((it, _)) if matches!(it.plan, Plan::Query { .. }));
         let in_batches = counts.queries.values().any(|it| !it.subplans.is_empty());
