@@ -1,9 +1,11 @@
-//! A condition that may fail is evaluated only for the table that it names.
+//! A condition that may fail or is volatile is evaluated only where it was written.
 //!
 //! DataFusion copies each condition on a key of a join to the other side: `a.code = b.code AND a.code::int > 0` would convert all codes
-//! of `b`, also those that join no row. Such copies are taken out again. The conditions that were written say all that they said.
+//! of `b`, also those that join no row. It also copies parts of an OR to each side, so that a row would have to pass `random() < 0.5`
+//! three times. Such copies are taken out again. The conditions that were written say all that they said.
 
 use super::barrier::is_harmless;
+use super::uniform_constants::UniformConstants;
 use crate::walk::Walk;
 use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
@@ -15,9 +17,10 @@ use std::sync::Arc;
 
 /// One step of DataFusion's rule that pushes conditions down.
 pub(super) fn push_down(
-    plan: LogicalPlan,
+    mut plan: LogicalPlan,
     config: &dyn OptimizerConfig,
 ) -> Result<Transformed<LogicalPlan>> {
+    UniformConstants::default().in_filters(&mut plan)?;
     let written = Written::of(&plan);
     let pushed = PushDownFilter::new().rewrite(plan, config)?;
     match written {
@@ -26,7 +29,7 @@ pub(super) fn push_down(
     }
 }
 
-/// A join before the step, and the terms in and above it that may fail for a key.
+/// A join before the step, and the terms in and above it that must not be copied.
 struct Written {
     join: Join,
     terms: Vec<Expr>,
@@ -44,7 +47,7 @@ impl Written {
         };
         conditions.extend(&join.filter);
         let terms = conditions.into_iter().flat_map(split_conjunction);
-        let terms = Vec::from_iter(terms.filter(|it| may_fail_for_key(it, join)).cloned());
+        let terms = Vec::from_iter(terms.filter(|it| must_stay_single(it, join)).cloned());
         (!terms.is_empty()).then(|| Written {
             join: join.clone(),
             terms,
@@ -74,13 +77,17 @@ impl Written {
             }
             _ => return Ok(side),
         };
-        terms.retain(|it| !may_fail_for_key(it, &self.join) || self.terms.contains(it));
+        terms.retain(|it| !must_stay_single(it, &self.join) || self.terms.contains(it));
         let input = Arc::clone(before);
         Ok(match conjunction(terms.into_iter().cloned()) {
             Some(kept) => Arc::new(LogicalPlan::Filter(Filter::try_new(kept, input)?)),
             None => input,
         })
     }
+}
+
+fn must_stay_single(term: &Expr, join: &Join) -> bool {
+    term.is_volatile() || may_fail_for_key(term, join)
 }
 
 fn may_fail_for_key(term: &Expr, join: &Join) -> bool {

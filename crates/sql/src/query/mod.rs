@@ -159,6 +159,7 @@ mod text_comparisons;
 pub(crate) mod text_order;
 mod traversal;
 pub mod type_names;
+mod uniform_constants;
 mod union_order;
 mod user_casts;
 mod user_operators;

@@ -7,6 +7,7 @@
 
 use super::expressions::{balanced, binary_expr};
 use super::predicates::operators_of_in;
+use super::uniform_constants::UniformConstants;
 use crate::walk::{Walk, WalkPlan};
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
@@ -44,6 +45,7 @@ impl OptimizerRule for SeparateLists {
                 return Ok(Transformed::no(expr));
             }
             let name = names.save(&expr);
+            let expr = UniformConstants::default().in_expression(expr)?;
             Ok(with_aliases(expr, is_filter, &mut aliases)?.update_data(|it| name.restore(it)))
         };
         let separated = plan.transform_expressions(|expr| match expr {
@@ -101,9 +103,14 @@ fn has_several_tests(expr: &Expr) -> Result<bool> {
 
 /// Of a test where NULL is as good as false: merged with others of this sort, it lets the same rows pass.
 fn merges_rightly(test: &Expr) -> bool {
+    let is_literal = |it: &Expr| it.as_literal().is_some();
     let is_value = |it: &Expr| matches!(it, Expr::Literal(value, _) if !value.is_null());
     match test {
         Expr::InList(list) => !list.negated && list.list.iter().all(is_value),
+        // A constant that is yet to be folded is not uniform with the others.
+        Expr::BinaryExpr(pair) if is_test(test) => {
+            is_literal(&pair.left) || is_literal(&pair.right)
+        }
         _ => true,
     }
 }
