@@ -93,9 +93,8 @@ fn kept_above(plan: &LogicalPlan) -> Result<Option<LogicalPlan>> {
     }
     let stays: fn(&&Expr) -> bool = match input {
         LogicalPlan::Aggregate(aggregate) => match aggregate.group_expr.first() {
-            None | Some(Expr::GroupingSet(_)) => {
-                |term| term.is_volatile() || !term.any_column_refs()
-            }
+            // None could go down, and two that contradict each other would become a constant on the way.
+            None | Some(Expr::GroupingSet(_)) => |_| true,
             _ => |term| term.is_volatile(),
         },
         LogicalPlan::Join(_) | LogicalPlan::Unnest(_) | LogicalPlan::Window(_) => {

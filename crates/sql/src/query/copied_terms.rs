@@ -5,7 +5,7 @@
 //! three times. Such copies are taken out again. The conditions that were written say all that they said.
 
 use super::barrier::is_harmless;
-use super::uniform_constants::UniformConstants;
+use super::uniform_constants;
 use crate::walk::Walk;
 use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
@@ -20,7 +20,7 @@ pub(super) fn push_down(
     mut plan: LogicalPlan,
     config: &dyn OptimizerConfig,
 ) -> Result<Transformed<LogicalPlan>> {
-    UniformConstants::default().in_filters(&mut plan)?;
+    uniform_constants::in_filters(&mut plan, config)?;
     let written = Written::of(&plan);
     let pushed = PushDownFilter::new().rewrite(plan, config)?;
     match written {

@@ -164,9 +164,12 @@ impl Binder<'_> {
                 .reduce(|a, b| wider_numeric(&a, &b))
                 .unwrap_or(SqlType::Numeric(None)),
             // Literals are padded to the value's own length; what else there may be, item by item.
-            Ok(SqlType::Char(_)) => match &value.ty {
+            Ok(common @ SqlType::Char(_)) => match &value.ty {
                 own @ SqlType::Char(_) if !too_long(own, &items) => own.clone(),
-                _ => return self.in_list_one_by_one(value, items, negated),
+                _ => {
+                    let items = self.texts_as(&common, items)?;
+                    return self.in_list_one_by_one(value, items, negated);
+                }
             },
             Ok(common) if common.is_orderable() && element_length(&common).is_none() => common,
             // No one type: compare item by item, as PostgreSQL does.
@@ -184,6 +187,17 @@ impl Binder<'_> {
             negated,
         });
         Ok(Typed::new(expr, SqlType::Bool))
+    }
+
+    /// PostgreSQL gives the items that read no column the type of the list, if they are several. A single `text` is compared as one.
+    fn texts_as(&mut self, common: &SqlType, items: Vec<Typed>) -> Result<Vec<Typed>> {
+        let is_constant = |it: &Typed| !it.expr.any_column_refs();
+        let are_several = items.iter().filter(|it| is_constant(it)).count() > 1;
+        let convert = |it: Typed| match are_several && it.ty == SqlType::Text && is_constant(&it) {
+            true => self.coerce(it, common, false),
+            false => Ok(it),
+        };
+        items.into_iter().map(convert).collect()
     }
 
     fn in_list_one_by_one(

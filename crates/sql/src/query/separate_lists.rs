@@ -7,7 +7,7 @@
 
 use super::expressions::{balanced, binary_expr};
 use super::predicates::operators_of_in;
-use super::uniform_constants::UniformConstants;
+use super::uniform_constants::{self, is_comparison};
 use crate::walk::{Walk, WalkPlan};
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
@@ -41,12 +41,15 @@ impl OptimizerRule for SeparateLists {
         let is_filter = matches!(plan, LogicalPlan::Filter(_) | LogicalPlan::TableScan(_));
         let (names, mut aliases) = (NamePreserver::new(&plan), 0);
         let mut separate = |expr: Expr| {
-            if !has_several_tests(&expr)? {
+            if !expr.exists(|it| Ok(is_comparison(it)))? {
                 return Ok(Transformed::no(expr));
             }
             let name = names.save(&expr);
-            let expr = UniformConstants::default().in_expression(expr)?;
-            Ok(with_aliases(expr, is_filter, &mut aliases)?.update_data(|it| name.restore(it)))
+            let mut expr = uniform_constants::in_expression(expr, config)?;
+            if has_several_tests(&expr)? {
+                expr = with_aliases(expr, is_filter, &mut aliases)?.data;
+            }
+            Ok(Transformed::yes(name.restore(expr)))
         };
         let separated = plan.transform_expressions(|expr| match expr {
             Expr::GroupingSet(_) => expr.map_children(&mut separate),
@@ -73,7 +76,7 @@ fn is_test(expr: &Expr) -> bool {
     }
 }
 
-fn is_constant(expr: &Expr) -> bool {
+pub(super) fn is_constant(expr: &Expr) -> bool {
     let varies = |it: &Expr| {
         Ok(it.is_volatile_node()
             || matches!(
@@ -103,14 +106,9 @@ fn has_several_tests(expr: &Expr) -> Result<bool> {
 
 /// Of a test where NULL is as good as false: merged with others of this sort, it lets the same rows pass.
 fn merges_rightly(test: &Expr) -> bool {
-    let is_literal = |it: &Expr| it.as_literal().is_some();
     let is_value = |it: &Expr| matches!(it, Expr::Literal(value, _) if !value.is_null());
     match test {
         Expr::InList(list) => !list.negated && list.list.iter().all(is_value),
-        // A constant that is yet to be folded is not uniform with the others.
-        Expr::BinaryExpr(pair) if is_test(test) => {
-            is_literal(&pair.left) || is_literal(&pair.right)
-        }
         _ => true,
     }
 }
