@@ -17,7 +17,7 @@ use std::time::Duration;
 use types::StoreId;
 
 /// The part of a shard's load from which a gateway draws the lease, and the part with which it keeps it.
-const DRAWS: f64 = 0.7;
+pub(crate) const DRAWS: f64 = 0.7;
 const KEEPS: f64 = 0.5;
 /// Of the wait after moves that failed: to about five minutes.
 const MOST_DOUBLINGS: u32 = 6;
@@ -130,7 +130,13 @@ impl Clients {
         matches!((step, seen), (Move::TransferLease { to, .. }, Some(it)) if it.has_drawn && it.store == *to)
     }
 
-    /// Such a move has failed. The lease waits twice as long as before, and others have their turn.
+    /// Whether the leases of two shards follow different gateways.
+    pub fn are_apart(&self, shards: [ShardId; 2]) -> bool {
+        let gateways = shards.map(|shard| Some(self.seen.as_ref()?.get(&shard)?.store));
+        matches!(gateways, [Some(one), Some(other)] if one != other)
+    }
+
+    /// A move for its clients has failed. The lease waits twice as long as before, and others have their turn.
     pub fn put_off(&mut self, shard: ShardId, now_millis: u64) {
         if let Some(seen) = self.seen.as_mut().and_then(|all| all.get_mut(&shard)) {
             (seen.first_millis, seen.has_drawn) = (now_millis, false);
@@ -150,7 +156,8 @@ impl Clients {
     }
 }
 
-fn may_hold(view: &ClusterView, shard: &ShardView, store: StoreId) -> bool {
+/// Whether the shard's lease may follow its clients to this store.
+pub fn may_hold(view: &ClusterView, shard: &ShardView, store: StoreId) -> bool {
     let region = || view.stores.get(&store)?.locality.region();
     shard.replicas.contains(&store)
         && view.is_fit(store)

@@ -2,10 +2,11 @@
 //!
 //! - [`view`]: stores and shards as the manager knows them.
 //! - [`rebalance`]: the pure planner of moves, each with its reason; `ranked` says where shards lie whose stores are ranked.
-//! - [`Clients`]: which leases belong to the store of their gateway.
+//! - [`Clients`]: which leases belong to the store of their gateway; [`affinity`]: where to cut a shard so that more do.
 //! - [`regional`]: where shards lie whose tables name regions.
 //! - [`scaling`]: how many nodes the cluster should have, and which one may go.
 
+pub mod affinity;
 mod clients;
 mod moves;
 mod ranked;
@@ -15,7 +16,7 @@ pub mod scaling;
 mod steady;
 pub mod view;
 
-pub use clients::{Busiest, Clients};
+pub use clients::{Busiest, Clients, may_hold};
 pub use rebalance::{BalanceStrategy, Move, Planned, Policy, lost_reason, plan_moves};
 pub use steady::SteadyLoad;
 pub use view::{ClusterView, ShardLoad, ShardView, StoreState, StoreView};

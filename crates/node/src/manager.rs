@@ -8,7 +8,7 @@
 //! - `borders`: which two do so by themselves.
 //! - `sizes`: which are too large.
 //! - `load`: how busy shards and stores are, and for which gateways.
-//! - `hot`: which shards are split for that.
+//! - `hot`: which shards are split for that; `affinity`: which between the keys of their gateways.
 //! - `balancing`: by which strategy they are spread, and moves that have lost their reason.
 //! - `questions`: what stores are asked about it.
 //! - `service`: the answers, on every node.
@@ -24,6 +24,7 @@
 //! - `joining`: how a node without a name becomes a member, and finds the others again when it restarts.
 
 mod abandoning;
+mod affinity;
 mod balancing;
 mod borders;
 mod consistency;
@@ -151,6 +152,8 @@ pub(crate) struct Manager {
     settled: Mutex<Option<Settled>>,
     /// Shards are being split for tables.
     splitting: AtomicBool,
+    /// Shards with several gateways are being looked at.
+    is_dividing: AtomicBool,
     /// Shards that have too much load.
     hot: Mutex<hot::Watch>,
     clients: Mutex<cluster::Clients>,
@@ -216,6 +219,7 @@ impl Manager {
             known: Mutex::default(),
             settled: Mutex::default(),
             splitting: AtomicBool::new(false),
+            is_dividing: AtomicBool::new(false),
             hot: Mutex::default(),
             clients: Mutex::new(cluster::Clients::new(
                 parts.options.load.follow_after,

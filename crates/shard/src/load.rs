@@ -8,9 +8,8 @@
 //! Nor are those that large queries read at their own node: all replicas share them, wherever the lease is.
 //!
 //! A request pays one atomic addition and one comparison. Only when the sum passes a mark does it take the [`Meter`]'s lock,
-//! to leave its key and its gateway in the sample: about a hundred times a second, however busy the shard is. A commit takes it to leave its gateway.
-//! An idle meter has its mark at
-//! zero, so its first request puts it on the store's list; [`Meters::read`] looks at that list alone, and drops what has
+//! to leave its key and its gateway in the sample: about a hundred times a second, however busy the shard is.
+//! An idle meter has its mark at zero, so its first request puts it on the store's list; [`Meters::read`] looks at that list alone, and drops what has
 //! become idle again.
 //!
 //! A meter stays on the list after its replica has lost the lease or is gone, until its average has faded. So the sum over all
@@ -26,6 +25,7 @@ use sharding::key_load::KeySample;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
+use txn::kv::Write;
 use types::StoreId;
 
 /// A read of a key, or the start of a scan, with the call that brings it.
@@ -147,7 +147,18 @@ impl Pass {
 enum Work {
     /// A read or a lock, for the gateway of this store.
     Request(StoreId),
+    /// What the lease holder alone does of a commit.
+    Commit(StoreId),
     Entry,
+}
+
+impl Work {
+    fn gateway(self) -> Option<StoreId> {
+        match self {
+            Work::Request(gateway) | Work::Commit(gateway) => Some(gateway),
+            Work::Entry => None,
+        }
+    }
 }
 
 /// The keys of a request: one of them, and the first and the last.
@@ -240,31 +251,26 @@ impl Meter {
         self.count(nanos, Work::Request(gateway), |_| (reach.0, Some(reach)));
     }
 
-    /// A commit whose last key is this has arrived. Its work is counted when its entry is applied, which does not name the gateway.
-    pub(crate) fn commits(&self, gateway: StoreId, last: &[u8]) {
-        if is_counted(last) && self.mark.load(Relaxed) != u64::MAX {
-            self.state.lock().origins.add(gateway, COMMIT_NANOS);
+    /// A commit of these sorted writes has arrived.
+    pub(crate) fn commits(self: &Arc<Self>, gateway: StoreId, writes: &[Write]) {
+        if are_counted(writes) {
+            self.count(COMMIT_NANOS, Work::Commit(gateway), |dice| {
+                keys_of(writes, dice)
+            });
         }
     }
 
-    /// An entry with these sorted writes was applied. `leads`: it was proposed here.
-    pub fn wrote(self: &Arc<Self>, writes: &[(Bytes, Option<Bytes>)], bytes: u64, leads: bool) {
-        let (Some((first, _)), Some((last, _))) = (writes.first(), writes.last()) else {
-            return;
-        };
-        if !is_counted(last) {
-            return;
+    /// An entry with these sorted writes was applied.
+    pub fn wrote(self: &Arc<Self>, writes: &[Write], bytes: u64) {
+        if are_counted(writes) {
+            let nanos = self.count_applied(writes.len() as u64, bytes);
+            self.count(nanos, Work::Entry, |dice| keys_of(writes, dice));
         }
-        let nanos = self.count_applied(writes.len() as u64, bytes, leads);
-        self.count(nanos, Work::Entry, |dice| {
-            let (key, _) = &writes[dice as usize % writes.len()];
-            (key, (first != last).then_some((first, last)))
-        });
     }
 
     /// The same of a part of a large commit.
-    pub fn wrote_part(self: &Arc<Self>, part: &txn::Part, leads: bool) {
-        let nanos = self.count_applied(0, part.bytes as u64, leads);
+    pub fn wrote_part(self: &Arc<Self>, part: &txn::Part) {
+        let nanos = self.count_applied(0, part.bytes as u64);
         self.count(nanos, Work::Entry, |_| {
             (&part.first, Some((&part.first, &part.last)))
         });
@@ -299,7 +305,7 @@ impl Meter {
             let share = weight(&theirs) / (weight(&theirs) + weight(&own));
             let averages = state.averages;
             state.averages = averages.map(|cores| cores * (1.0 - share));
-            state.samples = own;
+            state.keep(own);
             (averages.map(|cores| cores * share), theirs)
         };
         right.take_over(averages, samples);
@@ -316,7 +322,7 @@ impl Meter {
         for (own, more) in state.averages.iter_mut().zip(averages) {
             *own += more;
         }
-        state.samples = samples;
+        state.keep(samples);
         if state.cores() >= IDLE_CORES {
             self.list(&mut state);
             if let Some(meters) = self.meters.upgrade() {
@@ -325,11 +331,11 @@ impl Meter {
         }
     }
 
-    /// Returns all that the entry costs here.
-    fn count_applied(&self, rows: u64, bytes: u64, leads: bool) -> u64 {
+    /// Returns what the entry costs.
+    fn count_applied(&self, rows: u64, bytes: u64) -> u64 {
         let nanos = ENTRY_NANOS + rows * WRITTEN_ROW_NANOS + bytes * WRITTEN_BYTE_NANOS;
         self.applied.fetch_add(nanos, Relaxed);
-        nanos + u64::from(leads) * COMMIT_NANOS
+        nanos
     }
 
     #[inline]
@@ -357,7 +363,7 @@ impl Meter {
         };
         self.mark.store(work + state.stride / 2 + jitter, Relaxed);
         let weight = nanos.clamp(state.stride, MOST_WEIGHT * state.stride);
-        if let Work::Request(gateway) = kind {
+        if let Some(gateway) = kind.gateway() {
             state.origins.add(gateway, weight);
         }
         let (key, reach) = keys(dice >> 8);
@@ -371,7 +377,8 @@ impl Meter {
         state.samples.push_back(KeySample {
             key: copy(key),
             reach: reach.map(|(first, last)| (copy(first), copy(last))),
-            is_write: kind == Work::Entry,
+            is_write: !matches!(kind, Work::Request(_)),
+            gateway: kind.gateway(),
             weight,
         });
     }
@@ -443,7 +450,29 @@ fn is_counted(key: &[u8]) -> bool {
     !key.starts_with(&types::key::table_prefix(0))
 }
 
+fn are_counted(writes: &[Write]) -> bool {
+    writes.last().is_some_and(|(last, _)| is_counted(last))
+}
+
+/// Of sorted writes, of which there is at least one.
+fn keys_of(writes: &[Write], dice: u64) -> Keys<'_> {
+    let [first, any, last] =
+        [0, dice as usize % writes.len(), writes.len() - 1].map(|at| &writes[at].0[..]);
+    (any, (first != last).then_some((first, last)))
+}
+
 impl State {
+    /// The shard has other keys now: only these requests tell who its clients are.
+    fn keep(&mut self, samples: VecDeque<KeySample>) {
+        self.origins = Origins::default();
+        for sample in &samples {
+            if let Some(gateway) = sample.gateway {
+                self.origins.add(gateway, sample.weight);
+            }
+        }
+        self.samples = samples;
+    }
+
     fn cores(&self) -> f64 {
         self.averages.iter().sum()
     }

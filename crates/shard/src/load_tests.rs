@@ -35,9 +35,10 @@ fn load_is_the_cost_of_requests_and_idle_replicas_are_not_looked_at() {
     let loads = store.pass(60, || {
         for _ in 0..1000 {
             holder.read(HERE, b"k", 0);
-            holder.wrote(&writes, 0, true);
+            holder.commits(HERE, &writes);
+            holder.wrote(&writes, 0);
             follower.read(HERE, b"k", 0);
-            follower.wrote(&writes, 0, false);
+            follower.wrote(&writes, 0);
         }
     });
     let thousandths = |load: &ReplicaLoad| {
@@ -72,7 +73,7 @@ fn the_sample_is_bounded_recent_and_by_cost_and_a_split_goes_by_it() {
     let before = store.pass(10, || {
         for _ in 0..10_000 {
             left.read(HERE, b"a", 0);
-            left.locked(HERE, b"z");
+            left.locked(StoreId(2), b"z");
         }
     });
     assert_eq!(left.samples().len(), SAMPLES);
@@ -84,6 +85,7 @@ fn the_sample_is_bounded_recent_and_by_cost_and_a_split_goes_by_it() {
     let cores = |meter: &Meter| meter.state.lock().cores();
     assert!((cores(&right) / before[0].cores() - locks).abs() < 0.01);
     assert_eq!((share_of(&left, b"a"), share_of(&right, b"z")), (1.0, 1.0));
+    assert_eq!(left.busiest_gateway(), Some((HERE, 1.0)));
     left.absorb(&right);
     assert!((cores(&left) - before[0].cores()).abs() < 1e-5);
 }
@@ -115,7 +117,7 @@ fn the_busiest_gateway_is_known_by_the_cost_of_its_requests_while_they_last() {
     let (reader, writer) = (StoreId(2), StoreId(3));
     let work = |reads, commits| {
         (0..reads).for_each(|_| meter.read(reader, b"k", 0));
-        (0..commits).for_each(|_| meter.commits(writer, b"k"));
+        (0..commits).for_each(|_| meter.commits(writer, &[(Bytes::from_static(b"k"), None)]));
     };
     store.pass(20, || work(5, 0));
     assert_eq!(meter.busiest_gateway(), None, "too little to sample");

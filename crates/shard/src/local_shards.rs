@@ -597,9 +597,7 @@ impl ShardServer for LocalShards {
     ) -> Answer<Committed> {
         let txn = request.txn;
         let replica = ready!(self.replica(shard));
-        if let Some((last, _)) = request.writes.last() {
-            replica.load.commits(gateway, last);
-        }
+        replica.load.commits(gateway, &request.writes);
         // The locks of a gateway that was given up are released; its commit may arrive all the same.
         if gateway != self.store && locked_under.is_some() && self.locks.has_lost_locks(txn) {
             return MaybeReady::ready(Err(lease_moved().into()));

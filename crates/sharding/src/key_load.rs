@@ -14,6 +14,7 @@
 use crate::shard_map::ShardDescriptor;
 use bytes::Bytes;
 use std::collections::BTreeMap;
+use types::StoreId;
 use types::key::{BUCKETS_INDEX_ID, INDEX_PREFIX_LEN, is_user_key, split_index_prefix};
 
 /// A piece, a hot key or a growing end is judged by at least so many samples.
@@ -38,9 +39,11 @@ const ASCENDING_SHARE: f64 = 0.9;
 pub struct KeySample {
     /// One of the keys that it read or wrote.
     pub key: Bytes,
-    /// The first and the last of them, of a scan or of a commit of several.
+    /// The first and the last of them, of a commit of several; the start and the end of a scan.
     pub reach: Option<(Bytes, Bytes)>,
     pub is_write: bool,
+    /// The store whose session asked. An entry of the log does not name it.
+    pub gateway: Option<StoreId>,
     /// The work that it stands for.
     pub weight: u64,
 }
@@ -183,13 +186,17 @@ fn growing_end(writes: &[&KeySample], total: f64) -> Option<Hotspot> {
 }
 
 impl KeySample {
-    fn added_by_crossing(&self) -> f64 {
+    /// The work that a cut adds which this request crosses.
+    pub fn added_by_crossing(&self) -> f64 {
         self.weight as f64 * if self.is_write { CROSSING_COMMIT } else { 1.0 }
     }
 
-    fn crosses(&self, cut: &Bytes) -> bool {
+    /// Whether it would need two shards if one began at `cut`.
+    pub fn crosses(&self, cut: &[u8]) -> bool {
         let reach = self.reach.as_ref();
-        reach.is_some_and(|(first, last)| first < cut && cut <= last)
+        reach.is_some_and(|(first, last)| {
+            **first < *cut && (*cut < **last || self.is_write && *cut == **last)
+        })
     }
 }
 
@@ -218,7 +225,6 @@ mod tests {
     use super::*;
     use crate::{Replica, ShardMap};
     use proptest::prelude::*;
-    use types::StoreId;
     use types::key::index_prefix;
 
     fn shard() -> ShardDescriptor {
@@ -235,6 +241,7 @@ mod tests {
             key: key(table, row),
             reach: None,
             is_write: false,
+            gateway: None,
             weight: 1,
         }
     }

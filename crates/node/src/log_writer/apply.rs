@@ -326,7 +326,6 @@ fn finish(
 ) -> Vec<Timestamp> {
     let mut done = Vec::with_capacity(count);
     let mut splits = 0;
-    let leads = member.group.is_leader();
     for (position, effect) in member.committed.drain(..count) {
         let name = match &effect {
             Effect::Write(commit) => commit.name,
@@ -335,11 +334,11 @@ fn finish(
         let before = done.len();
         match effect {
             Effect::Write(command) => {
-                count_commit(&member.replica, &command, leads);
+                count_commit(&member.replica, &command);
                 done.push(command.commit_ts);
             }
             Effect::Part(staged) => {
-                member.replica.load.wrote_part(&staged.part, leads);
+                member.replica.load.wrote_part(&staged.part);
                 member.replica.part_applied(&staged);
             }
             Effect::Resolve(resolve) => member.replica.resolve_applied(&resolve),
@@ -359,7 +358,7 @@ fn finish(
             Effect::Prepare(prepare, record) => {
                 let bytes = record.len() as u64;
                 member.replica.size.wrote(bytes);
-                member.replica.load.wrote(&prepare.writes, bytes, leads);
+                member.replica.load.wrote(&prepare.writes, bytes);
                 answers.extend(member.replica.prepare_applied(&prepare, now_nanos));
             }
             Effect::Outcome(outcome, _) => {
@@ -405,7 +404,7 @@ fn finish(
 }
 
 /// What a commit adds to the size and the load of its replica.
-fn count_commit(replica: &shard::Replica, commit: &Commit, leads: bool) {
+fn count_commit(replica: &shard::Replica, commit: &Commit) {
     let (mut written, mut freed) = (0, 0);
     for (at, (key, value)) in commit.writes.iter().enumerate() {
         written += value.as_ref().map_or(0, |value| key.len() + value.len()) as u64;
@@ -415,7 +414,7 @@ fn count_commit(replica: &shard::Replica, commit: &Commit, leads: bool) {
     }
     replica.size.wrote(written);
     replica.size.freed(freed);
-    replica.load.wrote(&commit.writes, written, leads);
+    replica.load.wrote(&commit.writes, written);
 }
 
 /// The record once the shard is what `descriptor` says.

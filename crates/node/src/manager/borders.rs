@@ -10,7 +10,7 @@
 //! ```
 //! Small is a quarter of the size at which shards are split, and quiet a quarter of the least load for which they are, so that what
 //! was merged is not split again soon. A border that was made for load goes only when it has been quiet for minutes, and then
-//! up to half of that size. A new manager counts those minutes anew.
+//! up to half of that size. A new manager counts those minutes anew. Shards whose leases follow different gateways stay apart.
 
 use super::system::{BorderRow, Cause, NodeRow};
 use super::wire::{Call, Reply, Report};
@@ -173,6 +173,13 @@ impl Manager {
     ) -> Option<String> {
         if border.cause == Cause::Emptied && self.measured(right).await? == 0 {
             return Some("the table that it was for is gone".to_owned());
+        }
+        if self
+            .clients
+            .lock()
+            .are_apart([left.shard.id, right.shard.id])
+        {
+            return None;
         }
         let most = self.options.shard_max_bytes;
         let small = match border.cause {

@@ -111,7 +111,7 @@ impl Manager {
                 continue;
             }
             relieved.insert(wish.holder);
-            if let Err(error) = self.cut(&wish, &cuts).await {
+            if let Err(error) = self.cut(wish.shard, &cuts, &wish.why).await {
                 tracing::warn!(%error, shard = wish.shard.0, "a busy shard is not split yet");
                 break;
             }
@@ -123,8 +123,8 @@ impl Manager {
     }
 
     /// The middle cut first: replicas without samples take a split to halve the shard's bytes. No piece moves before all are there.
-    async fn cut(&self, wish: &Wish, cuts: &[Bytes]) -> Result<()> {
-        let mut held = vec![Held::new(self, [wish.shard; 2])];
+    pub(super) async fn cut(&self, shard: ShardId, cuts: &[Bytes], why: &str) -> Result<()> {
+        let mut held = vec![Held::new(self, [shard; 2])];
         let mut left = vec![cuts];
         while let Some(cuts) = left.pop() {
             let (before, rest) = cuts.split_at(cuts.len() / 2);
@@ -136,7 +136,7 @@ impl Manager {
                 cause: Cause::Load,
             };
             self.rows.release(&[border]).await?;
-            let split = self.order_split(at, &wish.why).await?;
+            let split = self.order_split(at, why).await?;
             held.push(Held::new(self, [split.shard; 2]));
             left.extend([before, after]);
         }

@@ -10,6 +10,7 @@ use futures::future::join_all;
 use shard::load::ReplicaLoad;
 use sharding::{ShardDescriptor, ShardId};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A store that is just busy is divided into at most so many shards.
@@ -52,6 +53,11 @@ impl LoadOptions {
     /// compares the stores of an idle cluster with this and not with their mean, and would leave a busy one far above that.
     pub(super) fn idle_share(&self) -> f64 {
         self.busy_share / 2.0
+    }
+
+    /// From this load on a replica keeps a sample of its keys, so that there is one by the time that it has too much.
+    pub(super) fn sampled_cores(&self, cores: u32) -> f64 {
+        self.finest_cores(cores, 0.0) / 2.0
     }
 
     /// A shard with less load is never split for it. `mean`: the load of a store.
@@ -130,8 +136,7 @@ impl Report {
 impl super::Manager {
     pub(super) fn own_loads(&self) -> Vec<ReplicaLoad> {
         let replicas = &self.registry.replicas;
-        // So that there is a sample by the time that a shard may be split.
-        let sampled = self.options.load.finest_cores(self.options.cores, 0.0) / 2.0;
+        let sampled = self.options.load.sampled_cores(self.options.cores);
         let holds_lease = |shard| {
             let replica = replicas.get(shard);
             replica.is_some_and(|replica| replica.leader() == Some(self.identity.store))
@@ -148,9 +153,9 @@ impl super::Manager {
         reports.any(is_busy) || self.clients.lock().is_due(self.now_millis())
     }
 
-    /// Tells the view which leases follow their clients.
+    /// Tells the view which leases follow their clients, and has shards split so that more can.
     pub(super) async fn note_clients(
-        &self,
+        self: &Arc<Self>,
         view: &mut ClusterView,
         reports: &Reports,
         loads: &Loads,
@@ -158,6 +163,7 @@ impl super::Manager {
         let holders = reports.iter().filter(|(_, it)| it.knows_gateways());
         let answers = join_all(holders.map(|(store, _)| self.ask_for_clients(*store))).await;
         let mut busiest: BTreeMap<ShardId, Busiest> = answers.into_iter().flatten().collect();
+        self.split_between_gateways(view, &busiest);
         // What other replicas answer is asked for by their own gateways.
         for (shard, busiest) in &mut busiest {
             busiest.share *= loads.share_of_holder(*shard);

@@ -7,6 +7,7 @@ use super::Manager;
 use super::wire::{many, put_move, read_move};
 use bytes::Bytes;
 use cluster::Busiest;
+use cluster::affinity::{self, Piece};
 use cluster::rebalance::Move;
 use futures::future::{Either, join_all, select};
 use membership::service::Intent;
@@ -27,6 +28,7 @@ const CANCEL: u8 = Part::Balance as u8 + 2;
 const MOVE: u8 = Part::Balance as u8 + 3;
 const CLIENTS: u8 = Part::Balance as u8 + 4;
 pub(super) const CLOSE: u8 = Part::Balance as u8 + 5;
+const PIECES: u8 = Part::Balance as u8 + 6;
 
 /// How long a store may take to answer.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -51,6 +53,23 @@ impl Manager {
     ) -> Vec<Bytes> {
         let mut answer = self.question(holder, CUTS, &[shard.0, pieces as u64]).await;
         many(&mut answer, Reader::bytes).unwrap_or_default()
+    }
+
+    /// The parts of a shard that the gateways of these stores use. None: it has no such parts, or the store does not answer.
+    pub(super) async fn ask_for_pieces(
+        &self,
+        holder: StoreId,
+        shard: ShardId,
+        stores: &[StoreId],
+    ) -> Vec<Piece> {
+        let mut numbers = vec![shard.0, stores.len() as u64];
+        numbers.extend(stores.iter().map(|store| store.0));
+        let mut answer = self.question(holder, PIECES, &numbers).await;
+        let read = |reader: &mut Reader| {
+            let (start, gateway) = (reader.bytes()?, StoreId(reader.varint()?));
+            Some(Piece { start, gateway })
+        };
+        many(&mut answer, read).unwrap_or_default()
     }
 
     /// The hotspots on all stores that answer, the greatest first.
@@ -114,6 +133,18 @@ impl Manager {
                 let cuts = self.cuts(&replica, question.varint()?.try_into().ok()?);
                 put_varint(&mut out, cuts.len() as u64);
                 cuts.iter().for_each(|cut| put_bytes(&mut out, cut));
+            }
+            PIECES => {
+                let replica = self.led(ShardId(question.varint()?));
+                let replica = replica.filter(|it| !it.load.is_fading())?;
+                let stores = many(&mut question, |it| it.varint().map(StoreId))?;
+                let pieces =
+                    affinity::pieces(&replica.load.samples(), &replica.descriptor(), &stores);
+                put_varint(&mut out, pieces.len() as u64);
+                for piece in pieces {
+                    put_bytes(&mut out, &piece.start);
+                    put_varint(&mut out, piece.gateway.0);
+                }
             }
             FINDINGS => {
                 let found = self.own_findings();

@@ -208,6 +208,43 @@ fn leases_follow_a_single_gateway_and_are_spread_once_all_nodes_have_clients() {
     world.assert_balanced();
 }
 
+#[test]
+fn a_shard_is_split_between_the_rows_of_its_gateways_for_as_long_as_they_use_them() {
+    let mut world = World::for_load(3, |it| {
+        // No store is busy enough to have a shard split for balance.
+        it.manager.load.busy_share = 0.01;
+        it.manager.load.quiet_for = Duration::from_secs(20);
+    });
+    world.carry_out(ONE, async |gateway| write(&gateway, 0..ROWS, 8).await);
+    world.pass(30 * SECOND);
+    let first_of = |node: NodeId| (node.0 - 1) * 1024;
+    let mut places = Vec::new();
+    for node in world.nodes() {
+        let first_hot = Arc::new(AtomicU32::new(first_of(node)));
+        world.begin(node, |gateway| client(gateway, Arc::clone(&first_hot)));
+        places.push(first_hot);
+    }
+    world.pass(30 * SECOND);
+    let state = world.state();
+    assert_eq!(world.shards(), 3, "{:#?}", state.moves);
+    for node in world.nodes() {
+        let ends = [0, HOT_ROWS - 1].map(|row| key(first_of(node) + row));
+        let leads_them = |report: &Report| {
+            let mut led = report.replicas.iter().filter(|it| it.leads);
+            led.any(|it| ends.iter().all(|key| it.descriptor.holds(key)))
+        };
+        assert_eq!(world.node_with(&state, leads_them), node);
+    }
+    world.pass(MINUTE);
+    assert_eq!(world.state().moves[state.moves.len()..], []);
+
+    places
+        .iter()
+        .for_each(|it| it.store(NOWHERE, Ordering::Relaxed));
+    world.pass(2 * MINUTE);
+    assert_eq!(world.shards(), 1, "{:#?}", world.state().moves);
+}
+
 /// Locks its own row and one that all want, in another shard, in either order. So some always wait for one that a lull keeps out.
 async fn crossing_client(gateway: Gateway, own: u32, failures: Arc<AtomicU32>) {
     for count in own.. {
