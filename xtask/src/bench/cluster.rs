@@ -129,9 +129,11 @@ fn workloads() -> Vec<Kind> {
         prepared(Script::SelectOnly, 8),
         prepared(Script::SelectOnly, 32),
         Kind::Upserts(32),
-        Kind::TpcC(8, Seating::InTurn),
+        Kind::TpcC(8, Seating::Pooled),
         Kind::TpcC(8, Seating::ByWarehouse),
         Kind::TpcC(8, Seating::OneNode),
+        // Last, since it has the shards split further.
+        Kind::TpcC(8, Seating::InTurn),
     ]
 }
 

@@ -61,7 +61,7 @@ pub async fn prepare_tpcc(cluster: &Cluster) -> Result<()> {
 
 pub async fn run_tpcc(cluster: &Cluster, time: Duration) -> Result<()> {
     let (dsns, at) = (cluster.node_dsns(), at_all_nodes(cluster));
-    let clients = (CLIENTS, tpcc::Seating::InTurn);
+    let clients = (CLIENTS, tpcc::Seating::Pooled);
     tpcc::run(&dsns, WAREHOUSES, clients, time, &at).await?;
     Ok(())
 }

@@ -44,8 +44,10 @@ const HEALTHY_LIMIT: Duration = Duration::from_secs(120);
 pub enum Seating {
     /// Those of a third of the warehouses to the same node, as an application that routes by tenant.
     ByWarehouse,
-    /// To one after the other, as behind a load balancer: each shard has clients at all nodes.
+    /// To one after the other, as behind a load balancer: each shard has clients at all nodes, until it is split between them.
     InTurn,
+    /// The same, but unlike in the specification each transaction is of any warehouse, as over a pool of connections.
+    Pooled,
     /// All to the first, as they did to their PostgreSQL server.
     OneNode,
 }
@@ -55,6 +57,7 @@ impl Seating {
         match self {
             Seating::ByWarehouse => "at their warehouse's node",
             Seating::InTurn => "at all nodes in turn",
+            Seating::Pooled => "at all nodes, for any warehouse",
             Seating::OneNode => "at one node",
         }
     }
@@ -63,7 +66,7 @@ impl Seating {
     fn node(self, home: i32, warehouses: i32) -> usize {
         match self {
             Seating::ByWarehouse => thirds(warehouses).range(..=home).count() - 1,
-            Seating::InTurn => home as usize - 1,
+            Seating::InTurn | Seating::Pooled => home as usize - 1,
             Seating::OneNode => 0,
         }
     }
@@ -123,8 +126,13 @@ pub async fn kill_nodes(cluster: &mut Cluster, warehouses: i32, kills: usize) ->
             .zip(dsns.iter().cycle())
             .take(3 * dsns.len())
         {
-            let terminal =
-                Terminal::open(dsn, home, warehouses, (kill * 1000 + tasks.len()) as u64).await?;
+            let terminal = Terminal::open(
+                dsn,
+                Some(home),
+                warehouses,
+                (kill * 1000 + tasks.len()) as u64,
+            )
+            .await?;
             tasks.push(tokio::spawn(
                 terminal.work_until(Instant::now() + 3 * BEFORE_KILL),
             ));
@@ -162,6 +170,7 @@ pub async fn run(
         let home = 1 + number as i32 % warehouses;
         let dsn = &dsns[seating.node(home, warehouses) % dsns.len()];
         let seed = started.len() as u64;
+        let home = (seating != Seating::Pooled).then_some(home);
         started.push(Terminal::open(dsn, home, warehouses, seed).await?);
     }
     let cpu_before = at.cpu_seconds()?;

@@ -59,6 +59,9 @@ pub struct Terminal {
     session: Session,
     statements: HashMap<&'static str, Statement>,
     rng: SmallRng,
+    /// `None`: it serves all warehouses.
+    home: Option<i32>,
+    /// Of the present transaction.
     warehouse: i32,
     warehouses: i32,
 }
@@ -66,12 +69,18 @@ pub struct Terminal {
 type Parameters<'a> = &'a [&'a (dyn ToSql + Sync)];
 
 impl Terminal {
-    pub async fn open(dsn: &str, warehouse: i32, warehouses: i32, seed: u64) -> Result<Terminal> {
+    pub async fn open(
+        dsn: &str,
+        home: Option<i32>,
+        warehouses: i32,
+        seed: u64,
+    ) -> Result<Terminal> {
         Ok(Terminal {
             session: connect(dsn).await?,
             statements: HashMap::new(),
             rng: SmallRng::seed_from_u64(seed),
-            warehouse,
+            home,
+            warehouse: 1,
             warehouses,
         })
     }
@@ -79,6 +88,9 @@ impl Terminal {
     pub async fn work_until(mut self, deadline: Instant) -> Result<Counts> {
         let mut counts = Counts::default();
         while Instant::now() < deadline {
+            self.warehouse = self
+                .home
+                .unwrap_or_else(|| self.rng.random_range(1..=self.warehouses));
             let kind = match self.rng.random_range(0..100) {
                 0..45 => Kind::NewOrder,
                 45..88 => Kind::Payment,
