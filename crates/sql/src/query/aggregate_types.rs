@@ -210,11 +210,16 @@ pub(crate) fn resolve(name: &str, types: &[SqlType], distinct: bool) -> Result<R
             }
         }
         ("bit_and" | "bit_or" | "bit_xor", [ty]) if ty.is_integer() => same(named(name)?, ty),
-        (_, [a, b]) if a.is_numeric() && b.is_numeric() => match name {
-            "corr" | "covar_pop" | "covar_samp" => float(named(name)?, 2),
-            _ if name.starts_with("regr_") => float(named(name)?, 2),
-            _ => return Err(missing()),
-        },
+        (_, [a, b]) if a.is_numeric() && b.is_numeric() => {
+            if !matches!(name, "corr" | "covar_pop" | "covar_samp") && !name.starts_with("regr_") {
+                return Err(missing());
+            }
+            // DataFusion's would overlook it.
+            if distinct {
+                return Err(Error::unsupported(format!("DISTINCT in {name}")));
+            }
+            float(named(name)?, 2)
+        }
         _ if matches!(
             name,
             "json_agg"

@@ -1,7 +1,7 @@
 //! Binding of aggregate calls, plain and over a window.
 
 use super::aggregate_types::{AGGREGATES, Resolved, resolve};
-use super::binder::{Binder, unnested};
+use super::binder::Binder;
 use super::calls::CallParts;
 use super::casts::cast_expr;
 use super::expressions::Site;
@@ -137,15 +137,7 @@ impl Binder<'_> {
         }
         let mut arguments = Vec::new();
         for argument in &call.arguments {
-            arguments.push(match unnested(argument) {
-                // Rows are counted as what is equal where they are, and is never NULL.
-                ast::Expr::Tuple(parts) if call.name == "count" => {
-                    let parts = parts.iter().map(|part| self.expr(part, &inner));
-                    let parts = parts.collect::<Result<Vec<_>>>()?;
-                    self.call("jsonb_build_array", parts)?
-                }
-                argument => self.expr(argument, &inner)?,
-            });
+            arguments.push(self.expr(argument, &inner)?);
         }
         if let ("sum" | "avg", [time]) = (call.name.as_str(), arguments.as_mut_slice())
             && matches!(time.ty, SqlType::Time(_))
@@ -454,6 +446,15 @@ pub(super) fn aggregate(
     ))
 }
 
+/// An argument that cannot fail for the rows that its aggregate's FILTER leaves out.
+pub(super) fn only_where(filter: &Expr, argument: Expr) -> Expr {
+    if super::barrier::is_harmless(&argument) {
+        return argument;
+    }
+    let branches = vec![(Box::new(filter.clone()), Box::new(argument))];
+    Expr::Case(datafusion::logical_expr::Case::new(None, branches, None))
+}
+
 fn make(
     udaf: Arc<AggregateUDF>,
     arguments: Vec<Expr>,
@@ -477,11 +478,8 @@ fn make(
             }
             // The arguments of a window are computed for all rows.
             let guarded = |argument: Expr| match &filter {
-                Some(filter) if !super::barrier::is_harmless(&argument) => {
-                    let branches = vec![(Box::new(filter.clone()), Box::new(argument))];
-                    Expr::Case(datafusion::logical_expr::Case::new(None, branches, None))
-                }
-                _ => argument,
+                Some(filter) => only_where(filter, argument),
+                None => argument,
             };
             Ok(Expr::WindowFunction(Box::new(WindowFunction {
                 fun: WindowFunctionDefinition::AggregateUDF(udaf),

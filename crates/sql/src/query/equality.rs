@@ -19,6 +19,7 @@ use super::key_function::{is_keyed, is_keyed_field, sort_key};
 use crate::walk::{Walk, WalkPlan};
 use datafusion::arrow::array::{Array, AsArray};
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
+use datafusion::arrow::temporal_conversions::MICROSECONDS_IN_DAY;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, DFSchema, DFSchemaRef, Result};
@@ -43,6 +44,9 @@ use types::SqlType;
 /// Digits of the decimal in which a RANGE frame with a distance measures numerics: half of a
 /// Decimal256 before the point, half after it.
 const RANGE_DECIMAL: (u16, i16) = (76, 38);
+
+/// From 1970 to where such a frame has infinite dates and times: 200,000 years. Arrow's calendar ends 60,000 years later.
+const FARTHEST_DAYS: i32 = 73_000_000;
 
 /// What the rows of a subquery are called where their keys are made.
 const ROWS: &str = "keyed rows";
@@ -396,10 +400,25 @@ fn aggregate_call(mut call: AggregateFunction, schema: &DFSchema) -> Result<Tran
         let arguments = std::mem::take(&mut params.args);
         params.args = arguments.into_iter().map(|a| keyed(a, schema)).collect();
     }
+    // DataFusion computes these for all rows, also for those that the filter is to keep from failing.
+    if let Some(filter) = params.filter.as_deref().filter(|it| is_plain(it)) {
+        let keys = params.order_by.iter_mut().map(|it| &mut it.expr);
+        for value in params.args.iter_mut().chain(keys) {
+            if value.any_column_refs() && is_plain(value) {
+                *value = super::aggregates::only_where(filter, std::mem::take(value));
+            }
+        }
+    }
     Ok(Transformed::yes(Expr::AggregateFunction(call)))
 }
 
+/// Whether it may be copied or skipped, and is computed where it stands.
+fn is_plain(expr: &Expr) -> bool {
+    !expr.is_volatile() && !super::in_order::has_waiting_call(expr)
+}
+
 fn window_call(mut call: WindowFunction, schema: &DFSchema) -> Result<WindowFunction> {
+    super::frame_exclusion::let_move(&mut call);
     let params = &mut call.params;
     let partitions = std::mem::take(&mut params.partition_by);
     params.partition_by = partitions.into_iter().map(|p| keyed(p, schema)).collect();
@@ -413,19 +432,8 @@ fn window_call(mut call: WindowFunction, schema: &DFSchema) -> Result<WindowFunc
     let ranges = frame.units == WindowFrameUnits::Range;
     let distances = has_distance(&frame.start_bound) || has_distance(&frame.end_bound);
     if ranges && distances {
-        // The column itself is measured; only numerics and times of day take another form.
         for sort in &mut params.order_by {
-            let data_type = sort.expr.get_type(schema)?;
-            if data_type == DataType::BinaryView {
-                let (precision, scale) = RANGE_DECIMAL;
-                let decimal = SqlType::Numeric(Some((precision, scale)));
-                let exact = CastUdf::new(SqlType::Numeric(None), decimal, false);
-                sort.expr = exact.call(std::mem::take(&mut sort.expr));
-            } else if matches!(data_type, DataType::Time64(_)) {
-                // As a timestamp of the first day, so that an hour after 23:30 is not 0:30.
-                let micros = cast(std::mem::take(&mut sort.expr), DataType::Int64);
-                sort.expr = cast(micros, DataType::Timestamp(TimeUnit::Microsecond, None));
-            }
+            sort.expr = measurable(std::mem::take(&mut sort.expr), schema)?;
         }
         return Ok(call);
     }
@@ -442,6 +450,46 @@ fn window_call(mut call: WindowFunction, schema: &DFSchema) -> Result<WindowFunc
         );
     }
     Ok(call)
+}
+
+/// The key of a RANGE frame with a distance, in a form that DataFusion can add the distance to. After a sum that overflows, its
+/// frames are wrong also for other rows.
+fn measurable(key: Expr, schema: &DFSchema) -> Result<Expr> {
+    let within = |key: Expr, [least, greatest]: [ScalarValue; 2]| {
+        let ends = [
+            (key.clone().lt(lit(least.clone())), least),
+            (key.clone().gt(lit(greatest.clone())), greatest),
+        ];
+        let ends = ends.map(|(is_beyond, end)| (Box::new(is_beyond), Box::new(lit(end))));
+        Expr::Case(Case::new(None, ends.into(), Some(Box::new(key))))
+    };
+    let days = [-FARTHEST_DAYS, FARTHEST_DAYS];
+    Ok(match key.get_type(schema)? {
+        DataType::BinaryView => {
+            let decimal = SqlType::Numeric(Some(RANGE_DECIMAL));
+            CastUdf::new(SqlType::Numeric(None), decimal, false).call(key)
+        }
+        DataType::Int16 | DataType::Int32 => cast(key, DataType::Int64),
+        DataType::Float32 | DataType::Float64 => sort_key(cast(key, DataType::Float64)),
+        // As a timestamp of the first day, so that an hour after 23:30 is not 0:30.
+        DataType::Time64(_) => cast(
+            cast(key, DataType::Int64),
+            DataType::Timestamp(TimeUnit::Microsecond, None),
+        ),
+        // As a timestamp, so that an hour before a day is not in that day.
+        DataType::Date32 => {
+            let day = within(key, days.map(|it| ScalarValue::Date32(Some(it))));
+            cast(day, DataType::Timestamp(TimeUnit::Microsecond, None))
+        }
+        DataType::Timestamp(_, zone) => {
+            let micros = days.map(|it| Some(i64::from(it) * MICROSECONDS_IN_DAY));
+            within(
+                key,
+                micros.map(|it| ScalarValue::TimestampMicrosecond(it, zone.clone())),
+            )
+        }
+        _ => key,
+    })
 }
 
 /// A step for each order of its windows. They had one order before a distance gave its column another form.

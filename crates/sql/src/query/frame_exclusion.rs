@@ -2,6 +2,7 @@
 //!
 //! DataFusion's frames have no holes. So such a call becomes a window function of our own, which is told each row's frame, cuts the
 //! hole out, and computes the original function over what is left. As in PostgreSQL, an aggregate begins anew for each row.
+//! The same function, without a hole, serves the aggregates that DataFusion has for no moving frame.
 
 use super::errors::{external, from_datafusion};
 use crate::walk::Walk;
@@ -31,27 +32,52 @@ pub(super) fn excluding(expr: Expr, exclusion: FrameExclusion) -> Result<Expr> {
         let Expr::WindowFunction(mut call) = part else {
             return Ok(Transformed::no(part));
         };
-        let WindowFunction { fun, params } = &mut *call;
-        let function = match (&*fun, fun.name()) {
+        let function = match (&call.fun, call.fun.name()) {
             (WindowFunctionDefinition::AggregateUDF(it), _) => Function::Aggregate(Arc::clone(it)),
             (_, "first_value") => Function::First,
             (_, "last_value") => Function::Last,
             (_, "nth_value") => Function::Nth,
             _ => return Ok(Transformed::no(Expr::WindowFunction(call))),
         };
-        let own = Excluding {
-            name: format!("{} {exclusion}", fun.name()),
-            signature: Signature::user_defined(Volatility::Immutable),
-            function,
-            exclusion,
-        };
-        *fun = WindowFunctionDefinition::WindowUDF(Arc::new(WindowUDF::new_from_impl(own)));
-        params
-            .args
-            .push(params.filter.take().map_or(lit(true), |it| *it));
+        make_own(&mut call, function, Some(exclusion));
         Ok(Transformed::yes(Expr::WindowFunction(call)))
     });
     changed.map(|it| it.data).map_err(from_datafusion)
+}
+
+/// Whether the aggregate cannot give back the rows that leave a frame.
+pub(super) fn only_adds(aggregate: &AggregateUDF) -> bool {
+    let of_datafusion = ["bit_and", "bit_or", "bool_and", "bool_or", "string_agg"];
+    of_datafusion.contains(&aggregate.name())
+        || crate::functions::aggregates::is_collected(aggregate)
+}
+
+/// Makes such an aggregate begin anew for each row, if the start of its frame moves.
+pub(super) fn let_move(call: &mut WindowFunction) {
+    if let WindowFunctionDefinition::AggregateUDF(aggregate) = &call.fun
+        && only_adds(aggregate)
+        && !call.params.window_frame.start_bound.is_unbounded()
+    {
+        let function = Function::Aggregate(Arc::clone(aggregate));
+        make_own(call, function, None);
+    }
+}
+
+fn make_own(call: &mut WindowFunction, function: Function, exclusion: Option<FrameExclusion>) {
+    let WindowFunction { fun, params } = call;
+    let own = Excluding {
+        name: match exclusion {
+            Some(exclusion) => format!("{} {exclusion}", fun.name()),
+            None => format!("{} anew", fun.name()),
+        },
+        signature: Signature::user_defined(Volatility::Immutable),
+        function,
+        exclusion,
+    };
+    *fun = WindowFunctionDefinition::WindowUDF(Arc::new(WindowUDF::new_from_impl(own)));
+    params
+        .args
+        .push(params.filter.take().map_or(lit(true), |it| *it));
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -68,7 +94,7 @@ struct Excluding {
     name: String,
     signature: Signature,
     function: Function,
-    exclusion: FrameExclusion,
+    exclusion: Option<FrameExclusion>,
 }
 
 impl WindowUDFImpl for Excluding {
@@ -136,7 +162,7 @@ impl WindowUDFImpl for Excluding {
 #[derive(Debug)]
 struct Evaluator {
     function: Function,
-    exclusion: FrameExclusion,
+    exclusion: Option<FrameExclusion>,
     aggregate: Option<AggregateFunctionExpr>,
     /// How many the function has.
     arguments: usize,
@@ -151,9 +177,10 @@ impl Evaluator {
         let own = self.row..self.row + 1;
         let peers = &self.groups[self.groups.partition_point(|it| it.end <= self.row)];
         let (hole, kept) = match self.exclusion {
-            FrameExclusion::CurrentRow => (&own, 0..0),
-            FrameExclusion::Group => (peers, 0..0),
-            FrameExclusion::Ties => (peers, own.clone()),
+            Some(FrameExclusion::CurrentRow) => (&own, 0..0),
+            Some(FrameExclusion::Group) => (peers, 0..0),
+            Some(FrameExclusion::Ties) => (peers, own.clone()),
+            None => (&own, own.clone()),
         };
         [0..hole.start, kept, hole.end..usize::MAX]
             .map(|part| part.start.max(frame.start)..part.end.min(frame.end))

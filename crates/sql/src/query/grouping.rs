@@ -278,7 +278,8 @@ impl Binder<'_> {
     }
 
     /// DataFusion loses the names of a grouping set's keys when parameters, subqueries or calls that wait are replaced in them. So
-    /// keys that have any become columns first. Returns the plan that has those, and each such key with its column.
+    /// keys that have any become columns first, and so do those that share a name.
+    /// Returns the plan that has those, and each such key with its column.
     fn keys_as_columns(
         &mut self,
         plan: LogicalPlan,
@@ -286,7 +287,9 @@ impl Binder<'_> {
         keys: &[Expr],
     ) -> Result<(LogicalPlan, Vec<(Expr, Expr)>)> {
         let mut own: Vec<(Expr, Expr)> = Vec::new();
-        if !groups.iter().any(|it| matches!(it, Expr::GroupingSet(_))) {
+        let has_sets = groups.iter().any(|it| matches!(it, Expr::GroupingSet(_)));
+        let namesakes = computed_namesakes(keys);
+        if !has_sets && namesakes.is_empty() {
             return Ok((plan, own));
         }
         let mut exprs = Vec::from_iter(plan.schema().columns().into_iter().map(Expr::Column));
@@ -294,6 +297,7 @@ impl Binder<'_> {
             matches!(it, Expr::Placeholder(_) | Expr::OuterReferenceColumn(..))
                 || subquery_in(it).is_some()
                 || super::in_order::has_waiting_call(it)
+                || namesakes.contains(&it)
         };
         for key in keys {
             let is_new = own.iter().all(|(known, _)| known != key);
@@ -311,6 +315,15 @@ impl Binder<'_> {
         let plan = LogicalPlanBuilder::from(plan).project(exprs);
         Ok((plan.and_then(|b| b.build()).map_err(from_datafusion)?, own))
     }
+}
+
+/// The keys that are no columns, and that DataFusion calls as it does another: its names leave casts out.
+fn computed_namesakes(keys: &[Expr]) -> Vec<&Expr> {
+    let named = Vec::from_iter(keys.iter().map(|it| (it, it.schema_name().to_string())));
+    let namesakes = named.iter().filter(|(key, name)| {
+        key.try_as_col().is_none() && named.iter().any(|it| it.1 == *name && it.0 != *key)
+    });
+    namesakes.map(|it| it.0).collect()
 }
 
 /// All that is grouped by, in any set.

@@ -34,6 +34,7 @@ pub(crate) struct JoinOrder;
 /// DataFusion's rules, with ours in their places. They end with their statement.
 pub(crate) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
     let mut rules = Optimizer::new().rules;
+    super::checked_rules::check(&mut rules);
     let own: [(&str, Arc<dyn OptimizerRule + Send + Sync>); 4] = [
         (LateralJoins.name(), Arc::new(LateralJoins)),
         (REPLACED, Arc::new(JoinOrder)),

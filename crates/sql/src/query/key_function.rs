@@ -140,7 +140,7 @@ impl ScalarUDFImpl for SortKeyUdf {
     }
 }
 
-fn keys_of(array: &ArrayRef) -> DfResult<ArrayRef> {
+pub(super) fn keys_of(array: &ArrayRef) -> DfResult<ArrayRef> {
     Ok(match array.data_type() {
         DataType::Float64 => {
             let keys: Float64Array = array.as_primitive::<Float64Type>().unary(one_zero_f64);

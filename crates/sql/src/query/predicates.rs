@@ -155,6 +155,10 @@ impl Binder<'_> {
             items.push(self.beside_ctid(&value, item, |it| it)?);
         }
         self.collate_alike(std::iter::once(&mut value).chain(&mut items))?;
+        // DataFusion would make `IN (SELECT …)` of it, which is not NULL where there is no row.
+        if matches!(&items[..], [only] if super::nested::contains_subquery(&only.expr)) {
+            return self.in_list_one_by_one(value, items, negated);
+        }
         let types = || std::iter::once(&value.ty).chain(items.iter().map(|i| &i.ty));
         let common = match common_type(types(), "IN") {
             // Only worth counts here, so numerics of several scales take the widest.

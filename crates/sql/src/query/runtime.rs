@@ -72,6 +72,9 @@ impl Runtime {
         options.optimizer.enable_round_robin_repartition = false;
         // It would take two scans of a table for the same, though each may have only the rows of its index (`index_scans`).
         options.optimizer.enable_unions_to_filter = false;
+        // It would keep only the first groups also below a window, and for a sort by another column of the same name
+        // (`findings/datafusion-limits-and-windows.sh`).
+        options.optimizer.enable_topk_aggregation = false;
         // The plan below an aggregate may say that a column can be NULL where the logical plan says that it cannot
         // (a cast of `row_number()`). That costs nothing, and the check makes it an error.
         options.execution.skip_physical_aggregate_schema_check = true;

@@ -8,8 +8,8 @@
 //!   (`findings/datafusion-join-forgets-constant.sh`);
 //! - below the ordered build side of a hash join, whose order it would take to hold among rows that the probe side's order leaves
 //!   equal. That is so only for the partners of one row, and only in memory;
-//! - above OFFSET without LIMIT, below which it would move a sort;
-//! - below a window that collects values, which it would compute backwards to spare a sort.
+//! - above LIMIT and OFFSET, below which it would move a sort, or a limit without the rows that are skipped;
+//! - below a window that collects values or cannot give any back, which it would compute backwards to spare a sort.
 //!
 //! Besides, a filter computes a term with calls only for the rows that the terms before it leave open, as in `a <> 0 AND 10 / a > 1`,
 //! and the branches of a CASE stay in the condition of their join ([`KeepBranches`]).
@@ -39,6 +39,7 @@ use datafusion::physical_plan::joins::utils::JoinFilter;
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec};
 use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::projection::remove_unnecessary_projections;
+use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::windows::{BoundedWindowAggExec, WindowAggExec};
 use datafusion::physical_plan::{
     ExecutionPlan, ExecutionPlanProperties, PlanProperties, replace_children_if_necessary,
@@ -81,7 +82,13 @@ impl Safeguards {
 
 impl PhysicalOptimizerRule for Safeguards {
     fn optimize(&self, plan: Step, _: &ConfigOptions) -> Result<Step> {
-        plan.transform_up(guarded).data()
+        let has_sorts = plan.exists(|it| Ok(it.is::<SortExec>() || will_sort(it)))?;
+        let behind_windows = |step: Step| {
+            let guard = super::window_results::guarded(&step, windows_of(&step));
+            Ok(guard.map_or(Transformed::no(step), Transformed::yes))
+        };
+        plan.transform_up(|step| guarded(step, has_sorts)?.transform_data(behind_windows))
+            .data()
     }
 
     fn name(&self) -> &str {
@@ -132,9 +139,10 @@ fn is_divisible_case(term: &Term, filter: &JoinFilter) -> bool {
         && (is_volatile(term) || reads(JoinSide::Left) && reads(JoinSide::Right))
 }
 
-fn guarded(step: Step) -> Result<Transformed<Step>> {
+/// `has_sorts`: anywhere in the plan.
+fn guarded(step: Step, has_sorts: bool) -> Result<Transformed<Step>> {
     if let Some(limit) = step.downcast_ref::<GlobalLimitExec>()
-        && limit.fetch().is_none()
+        && (limit.skip() > 0 || has_sorts)
     {
         return Ok(Transformed::yes(unknown(&step)));
     }
@@ -178,13 +186,14 @@ fn gets_nulls(step: &Step, input: usize) -> bool {
 
 /// Whether the step is a join that may claim the order of its build side. Sorts that steps there ask for are not placed yet.
 fn appends_order(step: &Step, build: &Step) -> bool {
-    let is_ordered = |it: &Step| {
-        let will_sort = it.required_input_ordering().iter().any(Option::is_some);
-        Ok(will_sort || it.output_ordering().is_some())
-    };
+    let is_ordered = |it: &Step| Ok(will_sort(it) || it.output_ordering().is_some());
     let kind = step.downcast_ref().map(HashJoinExec::join_type);
     matches!(kind, Some(JoinType::Inner | JoinType::Right))
         && build.exists(is_ordered).unwrap_or(true)
+}
+
+fn will_sort(step: &Step) -> bool {
+    step.required_input_ordering().iter().any(Option::is_some)
 }
 
 /// Of its right input's constants a join keeps only those that a condition has compared with a literal.
@@ -210,7 +219,9 @@ fn collects(window: &Arc<dyn WindowExpr>) -> bool {
     let plain = (own.downcast_ref()).map(PlainAggregateWindowExpr::get_aggregate_expr);
     let sliding = || (own.downcast_ref()).map(SlidingAggregateWindowExpr::get_aggregate_expr);
     !window.order_by().is_empty()
-        && (plain.or_else(sliding)).is_some_and(|it| COLLECTING.contains(&it.fun().name()))
+        && (plain.or_else(sliding)).is_some_and(|it| {
+            COLLECTING.contains(&it.fun().name()) || super::frame_exclusion::only_adds(it.fun())
+        })
 }
 
 /// The same as [`in_turn`], behind the terms of AND that need no guard: those can still go to other nodes by themselves.

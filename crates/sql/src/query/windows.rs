@@ -211,23 +211,19 @@ impl Binder<'_> {
         Ok(self.coerce(count, &SqlType::Int8, false)?.expr)
     }
 
-    fn window(&mut self, spec: ast::WindowSpec, site: &Site<'_>) -> Result<Window> {
-        let spec = match &spec.window_name {
-            Some(base) => {
-                let base = self.named_window(&fold(base))?;
-                ast::WindowSpec {
-                    window_name: None,
-                    partition_by: base.partition_by,
-                    order_by: if spec.order_by.is_empty() {
-                        base.order_by
-                    } else {
-                        spec.order_by
-                    },
-                    window_frame: spec.window_frame,
-                }
+    fn window(&mut self, mut spec: ast::WindowSpec, site: &Site<'_>) -> Result<Window> {
+        let mut bases = 0;
+        while let Some(name) = spec.window_name.as_ref().map(fold) {
+            bases += 1;
+            if bases > self.windows.len() {
+                return Err(undefined_window(&name));
             }
-            None => spec,
-        };
+            let base = self.named_window(&name)?;
+            (spec.window_name, spec.partition_by) = (base.window_name, base.partition_by);
+            if spec.order_by.is_empty() {
+                spec.order_by = base.order_by;
+            }
+        }
         let inner = Site {
             windows: false,
             sets: false,
@@ -267,11 +263,15 @@ impl Binder<'_> {
                 None => break,
             }
         }
-        Err(Error::new(
-            SqlState::UNDEFINED_OBJECT,
-            format!("window \"{name}\" does not exist"),
-        ))
+        Err(undefined_window(name))
     }
+}
+
+fn undefined_window(name: &str) -> Error {
+    Error::new(
+        SqlState::UNDEFINED_OBJECT,
+        format!("window \"{name}\" does not exist"),
+    )
 }
 
 /// Whether DataFusion will not have a constant for it.

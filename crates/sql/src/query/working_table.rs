@@ -4,6 +4,7 @@
 //! are followed in both directions. So [`RoundExec`], on top of that term, has the one scan, and keeps the rows for the others.
 
 use super::async_methods::scan_by;
+use super::key_function::is_keyed_field;
 use crate::walk::Walk;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
@@ -101,14 +102,18 @@ fn with_round(node: Plan) -> Result<Transformed<Plan>> {
             _ => Transformed::no(step),
         })
     })?;
-    let round = Arc::new(RoundExec {
+    let mut round: Plan = Arc::new(RoundExec {
         added: Arc::new(WorkTableExec::new(name.clone(), node.schema(), None)?),
         term: term.data,
         rows,
     });
-    let start = Arc::clone(recursion.static_term());
-    let whole =
-        RecursiveQueryExec::try_new(name, node.schema(), start, round, recursion.is_distinct())?;
+    let mut start = Arc::clone(recursion.static_term());
+    let (schema, mut is_distinct) = (node.schema(), recursion.is_distinct());
+    if is_distinct && schema.fields().iter().any(|it| is_keyed_field(it)) {
+        [start, round] = super::new_rows::without_repeats(start, round, &schema);
+        is_distinct = false;
+    }
+    let whole = RecursiveQueryExec::try_new(name, schema, start, round, is_distinct)?;
     Ok(Transformed::yes(Arc::new(whole)))
 }
 

@@ -68,6 +68,11 @@ pub fn is_own(name: &str) -> bool {
     )
 }
 
+/// Whether it is one of ours that keeps all its rows until the end.
+pub fn is_collected(aggregate: &AggregateUDF) -> bool {
+    aggregate.inner().downcast_ref::<Collected>().is_some()
+}
+
 /// Whether a call of this name needs WITHIN GROUP, whose expression becomes its last argument.
 pub fn is_ordered_set(name: &str) -> bool {
     matches!(name, "percentile_cont" | "percentile_disc" | "mode")
