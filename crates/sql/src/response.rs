@@ -1,6 +1,7 @@
 //! What a statement answers: a command tag, rows, or a COPY conversation.
 
 use crate::arrow_bridge::BatchRows;
+use crate::catalog::domains::DomainUse;
 use crate::query::KeptRows;
 use datafusion::arrow::record_batch::RecordBatch;
 use futures::stream::BoxStream;
@@ -16,6 +17,21 @@ pub struct ResultColumn {
     /// Object id of the table and attribute number, when it is a plain table column; else 0.
     pub table: u32,
     pub attribute: i16,
+    /// What it is declared as, if `sql_type` is the base type of that.
+    pub domain: Option<DomainUse>,
+}
+
+impl ResultColumn {
+    /// Clients are told the base type of a domain, but an array of a domain is a type of its own.
+    pub fn domain_array(&self) -> Option<DomainUse> {
+        self.domain.filter(|it| it.array)
+    }
+
+    /// The type as clients are told it.
+    pub fn type_oid(&self) -> u32 {
+        self.domain_array()
+            .map_or_else(|| self.sql_type.oid(), DomainUse::type_oid)
+    }
 }
 
 /// Rows in the shape the road that made them has at hand.

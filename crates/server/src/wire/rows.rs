@@ -15,6 +15,9 @@ use types::{Datum, Error, Result, SqlState, SqlType};
 const TEXT: i16 = 0;
 const BINARY: i16 = 1;
 
+/// Where a binary array names the type of its elements: behind its number of dimensions and its flags.
+const ELEMENT_TYPE_OFFSET_BYTES: usize = 8;
+
 /// A length that marks NULL.
 const NULL_LENGTH: [u8; 4] = (-1i32).to_be_bytes();
 
@@ -83,7 +86,7 @@ impl<'a> RowEncoder<'a> {
         for (at, (datum, column)) in row.iter().zip(self.columns).enumerate() {
             let start = body.len() + 4;
             let binary = self.is_binary(at);
-            self.put_datum(datum, &column.sql_type, binary, body);
+            self.put_datum(datum, column, binary, body);
             if let Some(encoding) = encoding {
                 convert(datum, &column.sql_type, binary, encoding, start, body)?;
             }
@@ -93,16 +96,20 @@ impl<'a> RowEncoder<'a> {
     }
 
     #[inline]
-    fn put_datum(&self, datum: &Datum, sql_type: &SqlType, binary: bool, body: &mut Vec<u8>) {
+    fn put_datum(&self, datum: &Datum, column: &ResultColumn, binary: bool, body: &mut Vec<u8>) {
         if matches!(datum, Datum::Null) {
             body.extend_from_slice(&NULL_LENGTH);
             return;
         }
         put_sized(body, |body| {
             if binary {
-                datum.write_binary(sql_type, body);
+                let place = body.len() + ELEMENT_TYPE_OFFSET_BYTES;
+                datum.write_binary(&column.sql_type, body);
+                if let Some(domain) = column.domain_array() {
+                    body[place..place + 4].copy_from_slice(&domain.oid.to_be_bytes());
+                }
             } else {
-                datum.write_text(sql_type, self.context, body);
+                datum.write_text(&column.sql_type, self.context, body);
             }
         });
     }
@@ -144,7 +151,7 @@ impl<'a> RowEncoder<'a> {
                 }
             };
             let start = body.len() + 4;
-            self.put_datum(&datum, sql_type, binary, body);
+            self.put_datum(&datum, &self.columns[at], binary, body);
             if let Some(encoding) = encoding {
                 convert(&datum, sql_type, binary, encoding, start, body)?;
             }

@@ -71,24 +71,13 @@ impl NamedType {
 }
 
 impl Catalog {
-    /// The domain of a query's column that shows a column of a table or view.
-    pub fn result_domain(&self, shown: &crate::response::ResultColumn) -> Option<DomainUse> {
-        let (domain, base) = self.column_domain(shown.table, shown.attribute)?;
-        (*base == shown.sql_type).then_some(domain)
-    }
-
-    /// The domain of a column of a table or view, with its base type.
-    pub fn column_domain(&self, relation: u32, attribute: i16) -> Option<(DomainUse, &SqlType)> {
+    /// The domain of a column of a table or view.
+    pub fn column_domain(&self, relation: u32, attribute: i16) -> Option<DomainUse> {
         let position = usize::try_from(attribute).ok()?.checked_sub(1)?;
-        if let Some(table) = self.table(relation) {
-            let column = table.columns.get(position)?;
-            return Some((column.domain?, &column.sql_type));
+        match self.table(relation) {
+            Some(table) => table.columns.get(position)?.domain,
+            None => self.view(relation)?.domains.get(&position).copied(),
         }
-        let view = self.view(relation)?;
-        Some((
-            *view.domains.get(&position)?,
-            &view.columns.get(position)?.1,
-        ))
     }
 
     /// The SQL text of a column's default, which may be its domain's.

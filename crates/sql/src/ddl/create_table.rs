@@ -128,7 +128,7 @@ pub(super) async fn create_table_as(
             SqlType::Unknown => SqlType::Text,
             known => storable(&name, known.clone())?,
         };
-        let domain = d.catalog.result_domain(column);
+        let domain = column.domain;
         if let Some(used) = domain {
             d.refresh(used.oid, txn::kv::LockMode::KeyShare).await?;
         }

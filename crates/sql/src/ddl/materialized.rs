@@ -42,6 +42,7 @@ pub(super) async fn create(
             sql_type,
             table: 0,
             attribute: 0,
+            domain: None,
         });
     let columns: Vec<ResultColumn> = columns.collect();
     if let Some(oid) = create_table::create_table_as(d, &table, &columns).await? {

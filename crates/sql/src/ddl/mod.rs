@@ -221,10 +221,8 @@ async fn run(statement: &Statement, d: &mut DdlContext<'_>) -> Result<String> {
 /// or `None` if it exists and `IF NOT EXISTS` was said. The session then inserts the rows.
 pub async fn create_table_as(
     create: &ast::CreateTable,
-    query: &ast::Query,
     columns: &[crate::response::ResultColumn],
     d: &mut DdlContext<'_>,
 ) -> Result<Option<crate::catalog::descriptor::ObjectId>> {
-    view::announce_lost_domains(d, query);
     create_table::create_table_as(d, create, columns).await
 }

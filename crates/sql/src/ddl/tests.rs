@@ -87,6 +87,7 @@ impl Analyser for TinyAnalyser {
             sql_type: SqlType::Int4,
             table: 0,
             attribute: 0,
+            domain: None,
         }])
     }
 }

@@ -52,10 +52,9 @@ pub(super) async fn create_view(
     let domains = found
         .iter()
         .enumerate()
-        .filter_map(|(at, column)| Some((at, d.catalog.result_domain(column)?)))
+        .filter_map(|(at, column)| Some((at, column.domain?)))
         .collect();
-    announce_lost_domains(d, &create.query);
-    if create.materialized && found.iter().any(|it| d.catalog.result_domain(it).is_some()) {
+    if create.materialized && found.iter().any(|it| it.domain.is_some()) {
         d.notice("domains are not kept in a materialized view: its columns have the base types");
     }
     let origins = (found.iter().enumerate())
@@ -560,23 +559,5 @@ fn keys_needed(d: &DdlContext<'_>, query: &Query, relations: &[ObjectId]) -> Vec
             .filter(|oid| fails_without(&[*oid]))
             .collect(),
         false => Vec::new(),
-    }
-}
-
-/// Tells of the columns that a query casts to a domain: expressions have the base type.
-pub(super) fn announce_lost_domains(d: &mut DdlContext<'_>, query: &ast::Query) {
-    let items = query.body.as_select().map_or(&[][..], |it| &it.projection);
-    let is_cast = |item: &ast::SelectItem| {
-        let (ast::SelectItem::UnnamedExpr(expr) | ast::SelectItem::ExprWithAlias { expr, .. }) =
-            item
-        else {
-            return false;
-        };
-        let path = &d.statement.settings.search_path;
-        matches!(expr, ast::Expr::Cast { data_type, .. }
-            if crate::query::type_names::domain(data_type, d.catalog, d.database, path).is_ok_and(|it| it.is_some()))
-    };
-    if items.iter().any(is_cast) {
-        d.notice("the domain of a cast is not kept: its column has the base type");
     }
 }

@@ -1,4 +1,4 @@
-//! Parameters that are the whole value of a column of a domain.
+//! Parameters that are the whole value of a column of a domain, or are cast to one.
 //!
 //! Plans know only base types. But PostgreSQL describes such a parameter by its domain, and clients act on that: psqlODBC sends a
 //! value as a large object only if its parameter has the domain `lo`.
@@ -9,7 +9,10 @@ use crate::catalog::descriptor::{ObjectId, Table};
 use crate::catalog::{Catalog, Relation};
 use crate::query::binder::unnested;
 use crate::query::names::object_name;
+use crate::query::type_names;
 use sqlparser::ast;
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 
 /// Those in the VALUES of an INSERT or behind the SET of an UPDATE: the place of each, from 0, and its type in `pg_type`.
 pub(crate) fn domain_parameters(
@@ -42,6 +45,29 @@ pub(crate) fn domain_parameters(
     found.unwrap_or_default()
 }
 
+/// The same for those that are cast to a domain, or to an array of one, where they are first named.
+pub(crate) fn cast_parameters(
+    tree: &impl ast::Visit,
+    catalog: &Catalog,
+    database: ObjectId,
+    search_path: &[String],
+) -> Vec<(usize, ObjectId)> {
+    let (mut found, mut named) = (Vec::new(), BTreeSet::<usize>::new());
+    let _ = syntax::walk::expressions(tree, |expr| {
+        if let ast::Expr::Cast {
+            expr, data_type, ..
+        } = expr
+            && let Some(place) = place_of(expr).filter(|it| !named.contains(it))
+            && let Ok(Some(domain)) = type_names::domain(data_type, catalog, database, search_path)
+        {
+            found.push((place, domain.type_oid()));
+        }
+        named.extend(place_of(expr));
+        ControlFlow::<()>::Continue(())
+    });
+    found
+}
+
 fn inserted(insert: &ast::Insert, table: &Table) -> Vec<(usize, ObjectId)> {
     let Some(ast::SetExpr::Values(values)) = insert.source.as_ref().map(|it| &*it.body) else {
         return Vec::new();
@@ -71,6 +97,10 @@ fn assigned(assignments: &[ast::Assignment], table: &Table) -> Vec<(usize, Objec
 
 fn of_domain(value: &ast::Expr, table: &Table, column: usize) -> Option<(usize, ObjectId)> {
     let domain = table.columns[column].domain?;
+    Some((place_of(value)?, domain.type_oid()))
+}
+
+fn place_of(value: &ast::Expr) -> Option<usize> {
     let ast::Expr::Value(value) = unnested(value) else {
         return None;
     };
@@ -78,5 +108,5 @@ fn of_domain(value: &ast::Expr, table: &Table, column: usize) -> Option<(usize, 
         return None;
     };
     let number: usize = text.strip_prefix('$')?.parse().ok()?;
-    Some((number.checked_sub(1)?, domain.type_oid()))
+    number.checked_sub(1)
 }

@@ -13,6 +13,7 @@ use super::planner::{Locking, Planner};
 use super::scope::{Scope, Typed};
 use crate::arrow_bridge::{field, null_scalar, scalar_value};
 use crate::catalog::descriptor::ObjectId;
+use crate::catalog::domains::DomainUse;
 use crate::cluster::actions::Action;
 use crate::functions::Volatility;
 use datafusion::logical_expr::expr::Placeholder;
@@ -52,6 +53,7 @@ pub(crate) struct OutputColumn {
     pub declared_modifier: bool,
     pub table: u32,
     pub attribute: i16,
+    pub domain: Option<DomainUse>,
 }
 
 impl OutputColumn {

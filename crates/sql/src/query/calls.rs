@@ -198,7 +198,7 @@ impl Binder<'_> {
             return self.set_returning(&call.name, arguments, site);
         }
         if let ("pg_typeof", [value]) = (call.name.as_str(), arguments.as_slice())
-            && let Some(domain) = self.domain_of(call.arguments[0], site)
+            && let Some(domain) = self.domain_of(call.arguments[0], &value.ty, site.scope)
         {
             let oid = super::binder::literal(&Datum::Oid(domain.type_oid()), &SqlType::Regtype)?;
             return Ok(told_of(Typed::new(oid, SqlType::Regtype), value));

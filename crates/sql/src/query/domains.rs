@@ -3,12 +3,10 @@
 //! They are checked where a value gets a declared type: by a cast, and when a row is written. A value may hold values of
 //! domains as elements and fields, so [`DomainRules`] have the shape of the type.
 
-use super::binder::{Binder, unnested};
+use super::binder::Binder;
 use super::casts::CastUdf;
 use super::errors::from_datafusion;
 use super::expressions::Site;
-use super::names::{fold, function_label};
-use super::routine_calls::arguments_of;
 use super::scope::{Scope, Typed};
 use super::{Planner, type_names};
 use crate::catalog::descriptor::NamedType;
@@ -163,38 +161,6 @@ impl Binder<'_> {
         self.has_effects |= rules.waits();
         let check = CastUdf::checking(value.ty.clone(), Arc::new(rules));
         Ok(Typed::new(check.call(value.expr), value.ty))
-    }
-
-    /// For `pg_typeof`: the domain of a cast, of a table's column, or of an array that is made of those.
-    pub(super) fn domain_of(&self, written: &ast::Expr, site: &Site<'_>) -> Option<DomainUse> {
-        let in_array = |element: &ast::Expr| {
-            let DomainUse { oid, .. } = self.domain_of(element, site)?;
-            Some(DomainUse { oid, array: true })
-        };
-        let column = match unnested(written) {
-            ast::Expr::Cast { data_type, .. } => return self.planner.domain(data_type).ok()?,
-            ast::Expr::Array(array) => {
-                let mut all = array.elem.iter().map(in_array);
-                return all.next()?.filter(|first| all.all(|it| it == Some(*first)));
-            }
-            ast::Expr::Function(call) if function_label(&call.name) == "array_agg" => {
-                return match arguments_of(call) {
-                    [ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(it))] => in_array(it),
-                    _ => None,
-                };
-            }
-            ast::Expr::Identifier(name) => site.scope.column(&fold(name)).ok()??,
-            ast::Expr::CompoundIdentifier(path) => {
-                let mut names = path.iter().rev().map(fold);
-                let (name, relation, schema) = (names.next()?, names.next()?, names.next());
-                site.scope
-                    .qualified_column(schema.as_deref(), &relation, &name)
-                    .ok()?
-            }
-            _ => return None,
-        };
-        let (domain, _) = (self.planner.catalog).column_domain(column.table, column.attribute)?;
-        Some(domain)
     }
 
     fn rules(

@@ -342,10 +342,12 @@ impl Binder<'_> {
             conditions.push(equal.expr);
             let common = super::coerce::common_type([&l.value.ty, &r.value.ty], "JOIN/USING")?;
             let declared_modifier = l.declares(&common) && r.declares(&common);
+            let domain = l.domain.filter(|_| l.domain == r.domain);
             merged.push(match kind {
                 JoinType::Right => Visible {
                     value: self.coerce(r.value.clone(), &common, false)?,
                     declared_modifier,
+                    domain,
                     ..r
                 },
                 JoinType::Full => {
@@ -356,6 +358,7 @@ impl Binder<'_> {
                         name: name.clone(),
                         value: Typed::new(value, common),
                         declared_modifier,
+                        domain,
                         table: 0,
                         attribute: 0,
                         hidden: l.hidden && r.hidden,
@@ -364,6 +367,7 @@ impl Binder<'_> {
                 _ => Visible {
                     value: self.coerce(l.value.clone(), &common, false)?,
                     declared_modifier,
+                    domain,
                     ..l
                 },
             });

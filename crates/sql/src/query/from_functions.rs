@@ -189,6 +189,7 @@ impl Binder<'_> {
                     value: Typed::new(Expr::Column(column), ty),
                     table: 0,
                     attribute: 0,
+                    domain: None,
                 }
             })
             .collect();
@@ -237,6 +238,7 @@ impl Binder<'_> {
                 declared_modifier: false,
                 table: 0,
                 attribute: 0,
+                domain: None,
             });
         let call = Bound {
             plan: builder.build().map_err(from_datafusion)?,

@@ -304,6 +304,7 @@ impl Binder<'_> {
                     declared_modifier: true,
                     table: oid,
                     attribute,
+                    domain: self.planner.catalog.column_domain(oid, attribute),
                 }
             })
             .collect();
@@ -365,6 +366,7 @@ impl Binder<'_> {
         // A client that looked up the table's column would take its NOT NULL and its keys for the view's.
         for (column, attribute) in bound.columns.iter_mut().take(declared.len()).zip(1..) {
             (column.table, column.attribute) = (view.oid, attribute);
+            column.domain = self.planner.catalog.column_domain(view.oid, attribute);
         }
         let mut factor = self.derived(bound, &shown, alias, false)?;
         let newer = self.known_columns(view.oid).min(declared.len())..declared.len();
@@ -444,6 +446,7 @@ impl Binder<'_> {
                 declared_modifier: column.declared_modifier,
                 table: column.table,
                 attribute: column.attribute,
+                domain: column.domain,
             })
             .collect();
         let mut names = Scope::default();

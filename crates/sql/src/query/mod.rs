@@ -128,6 +128,7 @@ pub mod provider;
 pub(crate) mod quantified;
 pub(crate) mod records;
 mod repeats;
+mod result_domains;
 pub mod returned;
 mod returned_values;
 pub mod routine_bodies;

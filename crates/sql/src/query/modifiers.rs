@@ -7,24 +7,32 @@
 use super::binder::{Binder, Bound, unnested};
 use super::names::{fold, object_name};
 use super::scope::{Scope, Visible};
+use crate::catalog::domains::DomainUse;
 use sqlparser::ast;
 use std::collections::BTreeMap;
 use types::SqlType;
 
-/// The modifiers that the subqueries of expressions show, by the address of each in the statement's tree.
+/// The modifiers and domains that the subqueries of expressions show, by the address of each in the statement's tree.
 #[derive(Default)]
-pub(super) struct SubqueryModifiers(BTreeMap<usize, i32>);
+pub(super) struct SubqueryModifiers(BTreeMap<usize, (i32, Option<DomainUse>)>);
 
 impl SubqueryModifiers {
     pub fn note(&mut self, query: &ast::Query, bound: &Bound) {
         if let [column] = &bound.columns[..] {
             let address = std::ptr::from_ref(query).addr();
-            self.0.insert(address, column.shown_type().typmod());
+            self.0
+                .insert(address, (column.shown_type().typmod(), column.domain));
         }
     }
 
     fn shows(&self, query: &ast::Query, ty: &SqlType) -> bool {
-        self.0.get(&std::ptr::from_ref(query).addr()) == Some(&ty.typmod())
+        self.0
+            .get(&std::ptr::from_ref(query).addr())
+            .is_some_and(|it| it.0 == ty.typmod())
+    }
+
+    pub fn domain(&self, query: &ast::Query) -> Option<DomainUse> {
+        self.0.get(&std::ptr::from_ref(query).addr())?.1
     }
 }
 

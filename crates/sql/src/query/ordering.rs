@@ -171,6 +171,7 @@ impl Binder<'_> {
                 declared_modifier: item.declared_modifier,
                 table: item.table,
                 attribute: item.attribute,
+                domain: item.domain,
             });
         }
 

@@ -52,6 +52,7 @@ impl Binder<'_> {
             let expr = one_of_several(cast_expr(typed.expr, &typed.ty, ty, false), ty);
             exprs.push(expr.alias(column.internal.clone()));
             column.declared_modifier &= column.ty.typmod() == ty.typmod();
+            column.domain = column.domain.filter(|_| column.ty.oid() == ty.oid());
             column.ty = ty.clone();
         }
         let plan = LogicalPlanBuilder::from(bound.plan)
@@ -70,6 +71,7 @@ pub(crate) fn output(name: String, ty: SqlType) -> OutputColumn {
         declared_modifier: false,
         table: 0,
         attribute: 0,
+        domain: None,
     }
 }
 

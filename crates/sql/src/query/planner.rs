@@ -202,6 +202,7 @@ impl<'a> Planner<'a> {
                 sql_type: column.shown_type(),
                 table: column.table,
                 attribute: column.attribute,
+                domain: column.domain,
             })
             .collect();
         let parts = binder.finish();

@@ -96,6 +96,7 @@ impl Binder<'_> {
                 declared_modifier: true,
                 table: 0,
                 attribute: 0,
+                domain: None,
                 hidden: true,
             });
         }

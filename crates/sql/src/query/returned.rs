@@ -122,6 +122,7 @@ impl Binder<'_> {
                 declared_modifier: true,
                 table: column.table,
                 attribute: column.attribute,
+                domain: column.domain,
                 ..output(column.name.clone(), column.sql_type.clone())
             });
         }

@@ -3,6 +3,7 @@
 //! Every relation gets a qualifier that is unique in the statement, so a column of the plan means the
 //! same thing wherever it stands and nothing is ever resolved by name again after binding.
 
+use crate::catalog::domains::DomainUse;
 use datafusion::common::{Column, DFSchema};
 use datafusion::logical_expr::Expr;
 use sqlparser::ast;
@@ -51,6 +52,7 @@ pub(crate) struct Visible {
     /// Table object id and attribute number when it is a stored column; else zeros.
     pub table: u32,
     pub attribute: i16,
+    pub domain: Option<DomainUse>,
     /// It is in no `*`, whole row or NATURAL join.
     pub hidden: bool,
 }
@@ -232,6 +234,7 @@ impl<'p> Scope<'p> {
                 declared_modifier: true,
                 table: 0,
                 attribute: 0,
+                domain: None,
                 hidden: field.metadata().contains_key(HIDDEN),
             };
             if let Some(qualifier) = qualifier {
@@ -427,6 +430,7 @@ fn row_key(relation: &Relation) -> Option<Visible> {
         declared_modifier: true,
         table: 0,
         attribute: 0,
+        domain: None,
         hidden: false,
     })
 }
@@ -449,6 +453,7 @@ fn table_oid(relation: &Relation) -> Option<Visible> {
             declared_modifier: true,
             table: 0,
             attribute: 0,
+            domain: None,
             hidden: false,
         });
     }
@@ -478,6 +483,7 @@ fn table_oid(relation: &Relation) -> Option<Visible> {
         declared_modifier: true,
         table: 0,
         attribute: 0,
+        domain: None,
         hidden: false,
     })
 }
@@ -495,6 +501,7 @@ fn catalog_xmin(relation: &Relation) -> Option<Visible> {
         declared_modifier: true,
         table: 0,
         attribute: 0,
+        domain: None,
         hidden: false,
     })
 }

@@ -4,6 +4,7 @@ use super::binder::Binder;
 use super::expressions::Site;
 use super::names::{fold, output_name};
 use super::scope::{Scope, Typed};
+use crate::catalog::domains::DomainUse;
 use datafusion::logical_expr::Expr;
 use sqlparser::ast;
 use std::collections::BTreeSet;
@@ -20,6 +21,7 @@ pub(super) struct Item {
     pub name: String,
     pub table: u32,
     pub attribute: i16,
+    pub domain: Option<DomainUse>,
     pub declared_modifier: bool,
 }
 
@@ -79,6 +81,7 @@ impl Binder<'_> {
                             name,
                             table: 0,
                             attribute: 0,
+                            domain: None,
                             declared_modifier: true,
                         }));
                         continue;
@@ -164,6 +167,7 @@ impl Binder<'_> {
         let (table, attribute) = origin.unwrap_or_default();
         let declared_modifier = self.declares(expr, &value.ty, site.scope);
         Ok(Item {
+            domain: self.domain_of(expr, &value.ty, site.scope),
             value,
             name,
             table,
@@ -179,6 +183,7 @@ fn item_of(visible: &super::scope::Visible) -> Item {
         name: visible.name.clone(),
         table: visible.table,
         attribute: visible.attribute,
+        domain: visible.domain,
         declared_modifier: visible.declared_modifier,
     }
 }

@@ -113,6 +113,9 @@ impl Binder<'_> {
         let mut columns = parts[0].columns.clone();
         for (at, column) in columns.iter_mut().enumerate() {
             column.declared_modifier = parts.iter().all(|it| it.columns[at].declared_modifier);
+            column.domain = column
+                .domain
+                .filter(|own| parts.iter().all(|it| it.columns[at].domain == Some(*own)));
             column.table = 0;
             column.attribute = 0;
         }

@@ -157,11 +157,7 @@ impl Binder<'_> {
         let mut start = self.coerce_columns(start, &shown)?;
         rename(&mut start.columns, aliases, name)?;
         for column in &mut start.columns {
-            // A domain is known only by the column's origin.
-            let domain = (self.planner.catalog).column_domain(column.table, column.attribute);
-            if domain.is_none() {
-                (column.table, column.attribute) = (0, 0);
-            }
+            (column.table, column.attribute) = (0, 0);
         }
         let mut right = Cow::Borrowed(&**right);
         let added = traversal.map(|it| Added::new(it, name, &start.columns));

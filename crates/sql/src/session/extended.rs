@@ -8,7 +8,7 @@ use super::traces::{Commented, Origin};
 use super::{KeptStatement, Session, run};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::FIRST_USER_OBJECT_ID;
-use crate::dml::domain_parameters::domain_parameters;
+use crate::dml::domain_parameters::{cast_parameters, domain_parameters};
 use crate::query::object_names::follow_definitions;
 use crate::response::{Response, ResultColumn, RowCursor, RowSet, RowSource, RowsTag};
 use bytes::Bytes;
@@ -218,7 +218,15 @@ impl Session {
         let mut oids = Vec::from_iter(prepared.parameter_types.iter().map(SqlType::oid));
         let (catalog, path) = (prepared.catalog(), &self.expr_settings.search_path);
         let mut inferred = match &prepared.statement {
-            Statement::Change(it) => domain_parameters(it, catalog, self.database_oid, path),
+            _ if oids.is_empty() => Vec::new(),
+            Statement::Change(it) => [
+                domain_parameters(it, catalog, self.database_oid, path),
+                cast_parameters(&**it, catalog, self.database_oid, path),
+            ]
+            .concat(),
+            Statement::Query(it) | Statement::ChangeWith(it) => {
+                cast_parameters(&**it, catalog, self.database_oid, path)
+            }
             _ => Vec::new(),
         };
         inferred.retain(|(place, _)| prepared.declared.get(*place).is_none_or(Option::is_none));

@@ -665,6 +665,7 @@ pub(super) fn text_column(name: &str) -> ResultColumn {
         sql_type: SqlType::Text,
         table: 0,
         attribute: 0,
+        domain: None,
     }
 }
 

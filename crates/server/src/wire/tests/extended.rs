@@ -476,3 +476,14 @@ async fn a_complete_statement_does_not_keep_its_turn_until_sync() {
     let running = query("SELECT sum(running) FROM phantom.admission");
     assert_eq!(other.ask(&[running]).await[1], "D 1", "only this one");
 }
+
+#[tokio::test]
+async fn a_binary_array_of_a_domain_names_the_domain() {
+    let node = Node::new().await;
+    let mut client = node.session().await;
+    client.ask(&[query("CREATE DOMAIN slug AS text")]).await;
+    let binary = |sql| [parse("", sql), bind("", "", &[], 1), execute("", 0), sync()];
+    let array = client.ask(&binary("SELECT '{}'::slug[]")).await;
+    let header = "SELECT int8send(0) || int4send('slug'::regtype::oid::int)";
+    assert_eq!(array, client.ask(&binary(header)).await);
+}

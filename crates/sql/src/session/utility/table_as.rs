@@ -41,9 +41,7 @@ impl Session {
         }
         let columns = source.columns.clone().unwrap_or_else(|| Arc::new([]));
         let made = self
-            .with_ddl(async |d: &mut DdlContext<'_>| {
-                ddl::create_table_as(table, query, &columns, d).await
-            })
+            .with_ddl(async |d: &mut DdlContext<'_>| ddl::create_table_as(table, &columns, d).await)
             .await?;
         let Some(oid) = made.filter(|_| with_data) else {
             return Ok("CREATE TABLE AS".to_string());
