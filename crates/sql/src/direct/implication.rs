@@ -8,6 +8,7 @@ use super::choice::{is_bound_value, widens};
 use super::scalar::{Scalar, Truth};
 use crate::context::StatementContext;
 use crate::functions::comparison::{Comparison, compare};
+use std::borrow::Cow;
 use std::mem::discriminant;
 use types::Datum;
 
@@ -19,7 +20,8 @@ const MAX_ELEMENTS: usize = 100;
 /// See the module.
 pub struct Judge<'a> {
     pub params: &'a [Datum],
-    pub ctx: &'a StatementContext,
+    /// `None` outside of an execution, where only constants have values.
+    pub ctx: Option<&'a StatementContext>,
     pub assumed: &'a mut Vec<Assumption>,
 }
 
@@ -56,14 +58,14 @@ pub(super) static FALSE: Scalar = Scalar::Constant(Datum::Bool(false));
 impl Assumption {
     /// Whether the answer is the same for these parameters.
     pub fn holds(&self, params: &[Datum], ctx: &StatementContext) -> bool {
-        self.question.answer(&self.value, params, ctx) == self.answer
+        self.question.answer(&self.value, params, Some(ctx)) == self.answer
     }
 }
 
 impl Question {
     /// No, if the value is not known.
-    fn answer(&self, value: &Scalar, params: &[Datum], ctx: &StatementContext) -> bool {
-        let Ok(value) = value.eval_ref(&[], params, ctx) else {
+    fn answer(&self, value: &Scalar, params: &[Datum], ctx: Option<&StatementContext>) -> bool {
+        let Some(value) = value_of(value, params, ctx) else {
             return false;
         };
         match self {
@@ -105,7 +107,7 @@ impl Judge<'_> {
 
     /// The value of a part of an index's definition that reads no column.
     fn constant(&self, defined: &Scalar) -> Option<Datum> {
-        is_known(defined).then(|| defined.eval(&[], &[], self.ctx).ok())?
+        is_known(defined).then(|| value_of(defined, &[], self.ctx).map(Cow::into_owned))?
     }
 
     /// Whether a part of a query has the value of an index's expression in every row.
@@ -158,7 +160,8 @@ impl Judge<'_> {
         let ("op = any", [operand, array]) = (function.name, &arguments[..]) else {
             return None;
         };
-        let value = is_known(array).then(|| array.eval(&[], self.params, self.ctx).ok())??;
+        let value = is_known(array)
+            .then(|| value_of(array, self.params, self.ctx).map(Cow::into_owned))??;
         let list = match &value {
             Datum::Array(array) if (1..=MAX_ELEMENTS).contains(&array.elements.len()) => {
                 Scalar::InList {
@@ -217,6 +220,27 @@ impl Judge<'_> {
                     Question::Compares(needed, bound, fact.blank_padded),
                 )
             })
+    }
+}
+
+/// Whether the predicate is true wherever the condition is, in any execution. No may also mean that it cannot be seen.
+pub(crate) fn always_implies(condition: &Scalar, predicate: &Scalar) -> bool {
+    let mut judge = Judge {
+        params: &[],
+        ctx: None,
+        assumed: &mut Vec::new(),
+    };
+    judge.implies(condition, predicate)
+}
+
+fn value_of<'s>(
+    scalar: &'s Scalar,
+    params: &'s [Datum],
+    ctx: Option<&StatementContext>,
+) -> Option<Cow<'s, Datum>> {
+    match scalar {
+        Scalar::Constant(value) => Some(Cow::Borrowed(value)),
+        _ => scalar.eval_ref(&[], params, ctx?).ok(),
     }
 }
 

@@ -115,7 +115,7 @@ impl AccessPath {
         let assumed = &mut Vec::new();
         let mut search = self.search(Judge {
             params,
-            ctx,
+            ctx: Some(ctx),
             assumed,
         })?;
         let mut paths = search
@@ -144,7 +144,7 @@ impl AccessPath {
         let mut all: Vec<Paths<'_>> = vec![self.alone()];
         match self.search(Judge {
             params,
-            ctx,
+            ctx: Some(ctx),
             assumed,
         }) {
             Some(search) => all.extend(search.rivals(wanted.order, statistics.rows, &share)),

@@ -199,7 +199,7 @@ impl Planner<'_> {
     pub fn judge(&mut self) -> Judge<'_> {
         Judge {
             params: self.params,
-            ctx: self.ctx,
+            ctx: Some(self.ctx),
             assumed: &mut self.made.assumed,
         }
     }

@@ -4,6 +4,7 @@ use super::assignment_cast;
 use crate::access::policy::Rows;
 use crate::catalog::descriptor::{Index, IndexKey, Table};
 use crate::context::StatementContext;
+use crate::direct::implication::always_implies;
 use crate::direct::{Input, Scalar, convert};
 use crate::dml::change;
 use crate::dml::prepared::{Assigned, Prepared, assigned, parse_expression};
@@ -329,6 +330,16 @@ fn infer_clause(
         Some(condition) if is_known => conjuncts(condition)?,
         _ => Vec::new(),
     };
+    let input = Input {
+        schema: &schema,
+        places: None,
+    };
+    let compiled = |term: &Expr| Scalar::compile(term, &input);
+    let facts = Vec::from_iter(given.iter().filter_map(compiled));
+    let follows = |term: &Expr| {
+        given.contains(term)
+            || compiled(term).is_some_and(|goal| facts.iter().any(|it| always_implies(it, &goal)))
+    };
     let column_key = |position: usize| {
         let relation = datafusion::common::TableReference::bare(table.name.as_str());
         Expr::Column(Column::new(Some(relation), &table.columns[position].name))
@@ -362,7 +373,7 @@ fn infer_clause(
             Some(_) if !is_known => true,
             Some(text) => {
                 let own = conjuncts(&parse_expression(text)?)?;
-                own.iter().all(|c| given.contains(c))
+                own.iter().all(follows)
             }
         };
         if implied && same(&own) {
