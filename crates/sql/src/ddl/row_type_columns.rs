@@ -1,8 +1,8 @@
 //! Columns, attributes and domains whose type is the row type of a table.
 //!
 //! They have a copy of that type, which the catalog renews, and their values name fields by attribute number. So the table can
-//! gain, lose and rename columns as a composite type can its attributes ([`super::composite`]). Such columns do not nest, which
-//! bounds the copies and keeps a table from holding itself.
+//! gain, lose and rename columns as a composite type can its attributes ([`super::composite`]). Such columns nest only a little, and
+//! a table that is held gets no new one, which bounds the copies.
 
 use super::DdlContext;
 use super::composite::{broken_definition, has_fields_by_position};
@@ -11,6 +11,10 @@ use crate::catalog::descriptor::{Column, NamedType, Table};
 use crate::catalog::row_types::{relations_within, row_type_oid};
 use std::sync::Arc;
 use types::{Error, Result, SqlState, SqlType};
+
+/// Levels of records in the row of a held table that holds rows itself, and the copies of row types in it. Descriptors have them as nested JSON.
+const MAX_HELD_LEVELS: usize = 3;
+const MAX_HELD_COPIES: usize = 32;
 
 /// Of a table that is about to be written.
 pub(super) fn check(catalog: &Catalog, table: &Table) -> Result<()> {
@@ -47,7 +51,7 @@ pub(super) fn check(catalog: &Catalog, table: &Table) -> Result<()> {
     let mut types = catalog.named_types(table.database);
     let is_held = catalog.columns_of_rows(table).next().is_some()
         || types.any(|it| it.sql_type.contains(oid));
-    if is_held && has_rows(table) {
+    if is_held && rows_within(table) > rows_within(before) {
         return Err(nested());
     }
     for (holder, position) in catalog.columns_of_rows(table) {
@@ -108,8 +112,10 @@ fn check_held(catalog: &Catalog, sql_type: &SqlType) -> Result<()> {
         if catalog.view(held).is_some() {
             return Err(Error::unsupported("a column of a view's row type"));
         }
-        if catalog.table(held).is_some_and(|it| has_rows(it)) {
-            return Err(nested());
+        if catalog.table(held).is_some_and(|it| nests_too_much(it)) {
+            return Err(Error::unsupported(
+                "a column of the row type of a table with so many rows of other tables within it",
+            ));
         }
     }
     Ok(())
@@ -129,10 +135,26 @@ pub(super) fn check_attribute(catalog: &Catalog, of: &NamedType, sql_type: &SqlT
     }
 }
 
-fn has_rows(table: &Table) -> bool {
-    (table.live_columns()).any(|(_, it)| !relations_within(&it.sql_type).is_empty())
+fn rows_within(table: &Table) -> usize {
+    table
+        .live_columns()
+        .map(|(_, it)| relations_within(&it.sql_type).len())
+        .sum()
+}
+
+fn nests_too_much(table: &Table) -> bool {
+    let copies = rows_within(table);
+    copies > MAX_HELD_COPIES
+        || copies > 0 && levels(&SqlType::Composite(table.row_type())) > MAX_HELD_LEVELS
+}
+
+fn levels(sql_type: &SqlType) -> usize {
+    match sql_type.without_array() {
+        SqlType::Composite(row) => 1 + row.field_types().map(levels).max().unwrap_or(0),
+        _ => 0,
+    }
 }
 
 fn nested() -> Error {
-    Error::unsupported("a column of the row type of a table that has such a column")
+    Error::unsupported("a new column of a row type in a table whose own row type is in use")
 }

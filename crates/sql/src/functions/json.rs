@@ -440,7 +440,12 @@ fn changing(d: &mut Definitions<'_>) {
         d.strict(signature, |_, args| {
             let in_arrays = matches!(args.get(1), Some(Datum::Bool(true)));
             let mut out = Vec::new();
-            write_compact(&document(args, 0)?.strip_nulls(in_arrays), &mut out);
+            let Some(Datum::Json(written)) = args.first() else {
+                return Err(Error::internal(
+                    "json_strip_nulls of another type than json",
+                ));
+            };
+            write_without_nulls(written, in_arrays, &mut out)?;
             Ok(Datum::Json(
                 String::from_utf8(out).unwrap_or_default().into(),
             ))
@@ -451,33 +456,39 @@ fn changing(d: &mut Definitions<'_>) {
     });
 }
 
-/// JSON with no space in it.
-fn write_compact(value: &Jsonb, out: &mut Vec<u8>) {
-    match value {
-        Jsonb::Array(items) => {
-            out.push(b'[');
-            for (at, item) in items.iter().enumerate() {
-                if at > 0 {
-                    out.push(b',');
-                }
-                write_compact(item, out);
+/// Without space, too. Keys keep their order and may repeat, and numbers stay as they are written.
+fn write_without_nulls(written: &str, in_arrays: bool, out: &mut Vec<u8>) -> Result<()> {
+    let written = written.trim();
+    if let Some(members) = types::json::written_members(written)? {
+        out.push(b'{');
+        for (at, (key, item)) in members.iter().filter(|it| it.1 != "null").enumerate() {
+            if at > 0 {
+                out.push(b',');
             }
-            out.push(b']');
+            types::json::write_string(key, out);
+            out.push(b':');
+            write_without_nulls(item, in_arrays, out)?;
         }
-        Jsonb::Object(members) => {
-            out.push(b'{');
-            for (at, (key, item)) in members.iter().enumerate() {
-                if at > 0 {
-                    out.push(b',');
-                }
-                types::json::write_string(key, out);
-                out.push(b':');
-                write_compact(item, out);
+        out.push(b'}');
+    } else if let Some(items) = types::json::written_elements(written)? {
+        out.push(b'[');
+        for (at, item) in items
+            .iter()
+            .filter(|it| !in_arrays || **it != "null")
+            .enumerate()
+        {
+            if at > 0 {
+                out.push(b',');
             }
-            out.push(b'}');
+            write_without_nulls(item, in_arrays, out)?;
         }
-        scalar => scalar.write_to(out),
+        out.push(b']');
+    } else if written.starts_with('"') {
+        types::json::parse(written)?.write_to(out);
+    } else {
+        out.extend_from_slice(written.as_bytes());
     }
+    Ok(())
 }
 
 fn set_lax(args: &[Datum]) -> Result<Datum> {

@@ -236,6 +236,9 @@ impl Binder<'_> {
                 format: None,
                 ..
             } => {
+                if is_any_array(data_type) {
+                    return as_any_array(self.expr(expr, site)?);
+                }
                 let ty = self.planner.sql_type(data_type)?;
                 let value = self.cast(expr, &ty, site)?;
                 self.constrained(value, data_type)
@@ -596,4 +599,23 @@ pub(crate) fn balanced(mut operands: Vec<Expr>, operator: Operator) -> Expr {
         operator,
         balanced(right, operator),
     )
+}
+
+fn is_any_array(data_type: &ast::DataType) -> bool {
+    let ast::DataType::Custom(name, _) = data_type else {
+        return false;
+    };
+    matches!(
+        super::names::object_name(name).join(".").as_str(),
+        "anyarray" | "pg_catalog.anyarray"
+    )
+}
+
+/// A cast to `anyarray` leaves an array as it is.
+fn as_any_array(value: Typed) -> Result<Typed> {
+    if value.ty.is_array() {
+        return Ok(value);
+    }
+    let message = format!("cannot cast type {} to anyarray", value.ty.bare_name());
+    Err(Error::new(SqlState::CANNOT_COERCE, message))
 }

@@ -328,7 +328,14 @@ pub(in crate::ddl) fn settle_generated(d: &DdlContext<'_>, table: &mut Table) ->
             &expression,
             Some(&column.sql_type),
         )?;
-        if found.volatility != Volatility::Immutable {
+        // As in PostgreSQL, the cast to the column's type need not be immutable.
+        let is_immutable_itself = || {
+            let own = d
+                .analyser
+                .expression(d.catalog, Some(&shared), &expression, None);
+            own.is_ok_and(|it| it.volatility == Volatility::Immutable)
+        };
+        if found.volatility != Volatility::Immutable && !is_immutable_itself() {
             return Err(Error::new(
                 INVALID_OBJECT_DEFINITION,
                 "generation expression is not immutable",
