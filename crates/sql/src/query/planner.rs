@@ -61,7 +61,7 @@ pub struct AnalyzedQuery {
 }
 
 impl AnalyzedQuery {
-    /// Tells it and its clones from all other queries that are there now.
+    /// Tells it and its clones from all other queries that are there now. It stays when subplans are replaced by their rows.
     pub fn address(&self) -> usize {
         Arc::as_ptr(&self.row_plans).addr()
     }

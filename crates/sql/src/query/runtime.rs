@@ -275,14 +275,14 @@ impl Runtime {
         cancel.check()?;
         let started = Box::pin(query.by_rows(params, &context, self).run_subplans()).await?;
         let started = started.unwrap_or_else(|| query.clone());
-        let (runtime, params, address) = (self.clone(), params.to_vec(), query.address());
+        let (runtime, params) = (self.clone(), params.to_vec());
         let home = context.effects.take_moved();
         let home = home.then(|| context.env.spawn.come_back());
         let mut rows = Apart::start(
             context,
             query.has_effects,
             move |context, rows| async move {
-                let run = runtime.run(&started, address, &params, context, common_rows, &rows);
+                let run = runtime.run(&started, &params, context, common_rows, &rows);
                 run.await
             },
         );
@@ -320,11 +320,10 @@ impl Runtime {
         })
     }
 
-    /// Gives an empty chunk once the plan is made, and then the rows. `address`: of the query before its subplans have run.
+    /// Gives an empty chunk once the plan is made, and then the rows.
     async fn run(
         &self,
         query: &AnalyzedQuery,
-        address: usize,
         params: &[Datum],
         context: StatementContext,
         common_rows: Arc<CommonRows>,
@@ -347,7 +346,7 @@ impl Runtime {
             let plan = datafusion::physical_plan::displayable(plan.as_ref());
             crate::monitor::written_beginning(&plan.indent(false))
         };
-        context.effects.note_batch_plan(address, &shown);
+        context.effects.note_batch_plan(query.address(), &shown);
         let plan = with_probes(plan, &context).map_err(from_datafusion)?;
         let _watch = BatchSteps::watch(query, &plan, &context);
         let _spills = Spills::OfPlan(Arc::clone(&context.session), Arc::clone(&plan));
