@@ -45,6 +45,8 @@ mod row_query;
 mod row_values;
 pub(crate) mod rules;
 mod successor;
+mod table_writer;
+mod target;
 pub mod triggers;
 pub(crate) mod updatable;
 pub(crate) mod violations;
@@ -54,17 +56,14 @@ pub mod writer;
 #[cfg(test)]
 mod tests;
 
-use crate::catalog::Relation;
-use crate::catalog::descriptor::{ObjectId, Table};
+use crate::catalog::descriptor::ObjectId;
 use crate::catalog::xmin::XMIN;
 use crate::context::StatementContext;
 use crate::explain::profile::{Part, address};
-use crate::query::names;
 use crate::query::planner::Planner;
 use crate::query::system_columns::names_column;
 use crate::query::{KeptRows, Runtime};
 use crate::response::ResultColumn;
-use backlog::Backlog;
 pub use constraint_modes::ConstraintModes;
 pub use deferred::{DeferredChecks, run_deferred_checks};
 use images::Changed;
@@ -79,6 +78,8 @@ pub(crate) use row_query::highest_parameter;
 use sqlparser::ast;
 use std::sync::Arc;
 pub use successor::Successor;
+pub use table_writer::TableWriter;
+use target::{naming_rights, target_column, target_factor, target_table};
 use txn::Transaction;
 use txn::kv::LockMode;
 use types::long_work::Many;
@@ -396,164 +397,6 @@ impl DmlPlan {
     }
 }
 
-/// Writes whole rows into one table: COPY.
-pub struct TableWriter {
-    set: Arc<PreparedSet>,
-    target: Arc<Prepared>,
-    /// All batches are one statement to triggers.
-    events: Vec<writer::Begun>,
-    /// And to foreign keys: the checks of rows whose parents had not come yet.
-    orphans: Backlog<Pending>,
-    /// AFTER triggers of rows, which are to see all batches, and the checks between them.
-    held: Backlog<Pending>,
-    deferred: Backlog<Pending>,
-    /// See [`TableWriter::take_only`].
-    condition: Option<crate::direct::Scalar>,
-    load_keys: writer::LoadKeys,
-    /// After an error of [`TableWriter::insert`]: the number of the row that it was at, from 0 on.
-    pub row_in_turn: Option<usize>,
-}
-
-impl TableWriter {
-    pub fn new(planner: &Planner<'_>, table: &Arc<Table>) -> Result<TableWriter> {
-        let set = PreparedSet::new(planner, table)?;
-        let target = set.get(table.oid)?.clone();
-        Ok(TableWriter {
-            condition: None,
-            load_keys: writer::LoadKeys::Undecided,
-            row_in_turn: None,
-            events: Vec::new(),
-            orphans: Backlog::default(),
-            held: Backlog::default(),
-            deferred: Backlog::default(),
-            set: Arc::new(set),
-            target,
-        })
-    }
-
-    pub fn prepared(&self) -> &Prepared {
-        &self.target
-    }
-
-    /// COPY's WHERE: [`TableWriter::insert`] passes over other rows. The condition sees defaults, and comes before triggers.
-    pub fn take_only(&mut self, planner: &Planner<'_>, condition: &ast::Expr) -> Result<()> {
-        self.condition = Some(self.target.copy_condition(planner, condition)?);
-        Ok(())
-    }
-
-    /// Inserts rows that have values for the columns at `columns`; the others take their defaults. So do those in `defaults`: the
-    /// number of a row and the position of a column, in the order of the rows.
-    pub async fn insert(
-        &mut self,
-        txn: &mut Transaction,
-        ctx: &StatementContext,
-        columns: &[usize],
-        rows: Vec<Row>,
-        defaults: &[(usize, usize)],
-    ) -> Result<DmlResult> {
-        let policy = ctx.wait_policy();
-        txn.lock(&self.target.lock_key, LockMode::KeyShare, policy)
-            .await?;
-        let ctx = &ctx.with_calls();
-        let missing: Vec<usize> = self.defaulted(columns);
-        let mut result = DmlResult::default();
-        let mut writer = Writer::new(&self.set, txn, ctx);
-        writer.events = std::mem::take(&mut self.events);
-        writer.begin_event(&self.target, Event::Insert, &[]).await?;
-        writer.note_defaults(&self.target, |position| !columns.contains(&position));
-        let width = self.target.table.columns.len();
-        let mut rows = if columns.iter().copied().eq(0..width) && defaults.is_empty() {
-            rows
-        } else {
-            let _loan = ctx.lend(writer.txn);
-            let count = rows.len();
-            let mut whole = Vec::with_capacity(count);
-            let mut defaults = defaults.iter().peekable();
-            for given in rows {
-                self.row_in_turn = Some(whole.len());
-                ctx.expect_rows(count - whole.len());
-                let mut row = vec![Datum::Null; width];
-                for (position, value) in columns.iter().zip(given) {
-                    row[*position] = value;
-                }
-                while let Some((_, position)) = defaults.next_if(|it| it.0 == whole.len()) {
-                    row[*position] = self.target.default_value(*position, ctx).await?;
-                }
-                for position in &missing {
-                    row[*position] = self.target.default_value(*position, ctx).await?;
-                }
-                whole.push(row);
-            }
-            whole
-        };
-        // Of the rows that the condition leaves.
-        let mut numbers = Vec::new();
-        if let Some(condition) = &self.condition {
-            let _loan = ctx.lend(writer.txn);
-            for (number, row) in std::mem::take(&mut rows).into_iter().enumerate() {
-                self.row_in_turn = Some(number);
-                if crate::waiting::settled(ctx, |ctx| condition.holds(&row, &[], ctx)).await? {
-                    rows.push(row);
-                    numbers.push(number);
-                }
-            }
-        }
-        let as_given = |number: usize| numbers.get(number).copied().unwrap_or(number);
-        if writer.events.is_empty() {
-            writer.load_keys = self.load_keys;
-            let inserted = writer.insert_all(&self.target, rows).await;
-            self.row_in_turn = writer.failed_row.map(as_given);
-            result.affected = inserted?.len() as u64;
-            self.load_keys = writer.load_keys;
-        } else {
-            let inserted = writer.insert_firing(&self.target, rows).await;
-            self.row_in_turn = writer.failed_row.map(as_given);
-            result.affected = inserted?;
-        }
-        self.row_in_turn = None;
-        if writer.fires_after_rows()? {
-            writer.hold_back(&mut self.held)?;
-        }
-        writer.orphans = Some(std::mem::take(&mut self.orphans));
-        writer.deferred = std::mem::take(&mut self.deferred);
-        writer.finish().await?;
-        self.orphans = writer.orphans.take().unwrap_or_default();
-        self.events = std::mem::take(&mut writer.events);
-        self.deferred = writer.deferred;
-        Ok(result)
-    }
-
-    /// After the last rows. Returns what waits for the end of the transaction.
-    pub async fn end(
-        &mut self,
-        txn: &mut Transaction,
-        ctx: &StatementContext,
-    ) -> Result<DeferredChecks> {
-        let mut ctx = ctx.with_calls();
-        if !self.held.is_empty() {
-            let mut writer = Writer::new(&self.set, txn, &ctx);
-            writer.events = std::mem::take(&mut self.events);
-            writer.deferred = std::mem::take(&mut self.deferred);
-            Box::pin(writer.run_checks(std::mem::take(&mut self.held))).await?;
-            (self.events, self.deferred) = (writer.events, writer.deferred);
-        }
-        // They were not deferred when they were tried.
-        ctx.constraints = Some(Arc::new(ConstraintModes::immediate()));
-        let mut writer = Writer::new(&self.set, txn, &ctx);
-        Box::pin(writer.run_checks(std::mem::take(&mut self.orphans))).await?;
-        writer.events = std::mem::take(&mut self.events);
-        writer.end_events().await?;
-        Ok(DeferredChecks::of(
-            &self.set,
-            std::mem::take(&mut self.deferred),
-        ))
-    }
-
-    fn defaulted(&self, given: &[usize]) -> Vec<usize> {
-        defaulted(&self.target, given)
-    }
-}
-
 /// Live columns that a statement does not give and that have a default.
 fn defaulted(target: &Prepared, given: &[usize]) -> Vec<usize> {
     let missing = target.live.iter().filter(|p| !given.contains(p));
@@ -561,109 +404,6 @@ fn defaulted(target: &Prepared, given: &[usize]) -> Vec<usize> {
         .filter(|p| target.has_default(**p))
         .copied()
         .collect()
-}
-
-/// The target as a FROM item, by its full name: a WITH query may have the same one.
-fn target_factor(
-    planner: &Planner<'_>,
-    table: &Table,
-    name: &ast::ObjectName,
-    alias: Option<&ast::Ident>,
-) -> ast::TableFactor {
-    let schema = planner.catalog.schema(table.schema);
-    let (Some(_), Some(schema), [_]) = (planner.surrounding.with, schema, syntax::name_parts(name))
-    else {
-        return insert::table_factor(name, alias);
-    };
-    let quoted = |name: &str| ast::Ident::with_quote('"', name);
-    let full = ast::ObjectName::from(vec![quoted(&schema.name), quoted(&table.name)]);
-    let own = quoted(&table.name);
-    insert::table_factor(&full, Some(alias.unwrap_or(&own)))
-}
-
-/// The rights with which a statement's target is looked up.
-fn naming_rights<'a>(planner: &Planner<'a>) -> crate::access::Rights<'a> {
-    match planner
-        .surrounding
-        .through_view
-        .or(planner.surrounding.rule_owner)
-    {
-        // Its name was looked up when the view or the rule was defined.
-        Some(_) => crate::access::Authority::SYSTEM.rights(planner.catalog),
-        None => planner.author_rights(),
-    }
-}
-
-/// The table that a statement changes.
-fn target_table(planner: &Planner<'_>, name: &ast::ObjectName, event: Event) -> Result<Arc<Table>> {
-    let verb = match event {
-        Event::Insert => "insert into",
-        Event::Update => "update",
-        _ => "delete from",
-    };
-    let parts = names::object_name(name);
-    let (schema, relation) = match parts.as_slice() {
-        [relation] => (None, relation.as_str()),
-        [schema, relation] => (Some(schema.as_str()), relation.as_str()),
-        [_, schema, relation] => (Some(schema.as_str()), relation.as_str()),
-        _ => return Err(Error::syntax(format!("improper relation name: {name}"))),
-    };
-    if planner
-        .virtual_tables
-        .lookup(schema.unwrap_or("pg_catalog"), relation)
-        .is_some()
-    {
-        return Err(match planner.rights().is_superuser {
-            true => Error::unsupported(format!("changing the system catalog {relation}")),
-            false => crate::access::denied(format!("permission denied for table {relation}")),
-        });
-    }
-    let path = &planner.settings.search_path;
-    match naming_rights(planner).relation(planner.database, path, schema, relation)? {
-        Relation::Table(table) if table.materialized.is_some() => Err(Error::new(
-            SqlState::WRONG_OBJECT_TYPE,
-            format!("cannot change materialized view \"{relation}\""),
-        )),
-        Relation::Table(table) => Ok(table.with_xmin(
-            planner.surrounding.shows_xmin || planner.catalog.triggers_read_xmin(&table),
-        )),
-        Relation::View(view) if view.carries_out(event) => Ok(Arc::new(view.as_target())),
-        Relation::View(_) => Err(Error::new(
-            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-            format!("cannot {verb} view \"{relation}\""),
-        )),
-        Relation::Sequence(_) => Err(Error::new(
-            SqlState::WRONG_OBJECT_TYPE,
-            format!("cannot change sequence \"{relation}\""),
-        )),
-        Relation::Index(..) => Err(Error::new(
-            SqlState::WRONG_OBJECT_TYPE,
-            format!("cannot open relation \"{relation}\""),
-        )),
-    }
-}
-
-/// A column that a statement names as a target.
-fn target_column(table: &Table, name: &ast::ObjectName) -> Result<usize> {
-    let parts = names::object_name(name);
-    let Some(column) = parts.first() else {
-        return Err(Error::internal("a column without name"));
-    };
-    if parts.len() > 1 && table.column_position(column).is_some() {
-        return Err(Error::unsupported("assignment to a part of a column"));
-    }
-    let found = table.column_position(column);
-    found
-        .filter(|at| !table.columns[*at].is_xmin)
-        .ok_or_else(|| {
-            Error::new(
-                SqlState::UNDEFINED_COLUMN,
-                format!(
-                    "column \"{column}\" of relation \"{}\" does not exist",
-                    table.name
-                ),
-            )
-        })
 }
 
 fn is_default(expr: &ast::Expr) -> bool {
