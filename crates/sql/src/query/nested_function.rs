@@ -25,11 +25,10 @@ use datafusion::arrow::buffer::OffsetBuffer;
 use datafusion::arrow::compute::{concat, take};
 use datafusion::arrow::datatypes::{DataType, Field, FieldRef, Schema, SchemaRef};
 use datafusion::arrow::record_batch::RecordBatchOptions;
-use datafusion::common::config::{ConfigEntry, ConfigExtension, ConfigOptions, ExtensionOptions};
+use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
-use datafusion::common::{Column, DataFusionError, Result as DfResult};
-use datafusion::execution::SendableRecordBatchStream;
-use datafusion::execution::{SessionState, SessionStateBuilder};
+use datafusion::common::{Column, Result as DfResult};
+use datafusion::execution::{SendableRecordBatchStream, SessionState};
 use datafusion::logical_expr::async_udf::{AsyncScalarUDF, AsyncScalarUDFImpl};
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{
@@ -38,11 +37,9 @@ use datafusion::logical_expr::{
 };
 use datafusion::physical_plan::execute_stream;
 use datafusion::physical_plan::memory::MemoryStream;
-use datafusion::prelude::SessionConfig;
 use datafusion::scalar::ScalarValue;
 use futures::StreamExt;
 use rustc_hash::FxHashMap;
-use std::any::Any;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -393,7 +390,7 @@ impl Runs {
         options: &ConfigOptions,
     ) -> DfResult<Runs> {
         let context = Arc::clone(Statement::of(options)?);
-        let state = Template::state(options)?;
+        let state = Statement::nested_state(options)?;
         let directly = Directly::new(query, arguments, &state, &context).await?;
         Ok(Runs {
             context,
@@ -552,61 +549,6 @@ fn fill_expr(expr: Expr, value_of: &impl Fn(&Slot) -> Option<Expr>) -> DfResult<
         }
         other => Transformed::no(other),
     })
-}
-
-/// The session state that nested queries' own states are made from.
-#[derive(Clone)]
-pub(crate) struct Template(pub Arc<SessionState>);
-
-impl Template {
-    /// A state for nested queries of the statement that `options` belong to. They run on one thread:
-    /// most are tiny.
-    fn state(options: &ConfigOptions) -> DfResult<SessionState> {
-        let template = options
-            .extensions
-            .get::<Template>()
-            .ok_or_else(|| DataFusionError::Internal("plan runs outside a statement".into()))?;
-        let config = SessionConfig::from(options.clone()).with_target_partitions(1);
-        let mut state = SessionStateBuilder::new_from_existing(template.0.as_ref().clone())
-            .with_config(config)
-            .build();
-        state.mark_start_execution();
-        Ok(state)
-    }
-}
-
-impl fmt::Debug for Template {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Template")
-    }
-}
-
-impl ConfigExtension for Template {
-    const PREFIX: &'static str = "phantom_template";
-}
-
-impl ExtensionOptions for Template {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
-    fn as_any_mut(&mut self) -> &mut dyn Any {
-        self
-    }
-
-    fn cloned(&self) -> Box<dyn ExtensionOptions> {
-        Box::new(self.clone())
-    }
-
-    fn set(&mut self, key: &str, _value: &str) -> DfResult<()> {
-        Err(DataFusionError::Configuration(format!(
-            "phantom_template.{key} cannot be set"
-        )))
-    }
-
-    fn entries(&self) -> Vec<ConfigEntry> {
-        Vec::new()
-    }
 }
 
 /// `array_agg` of a subquery's rows as the value of its one row: NULL without rows, 21000 with more.

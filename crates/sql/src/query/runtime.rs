@@ -205,8 +205,7 @@ impl Runtime {
             state = builder.with_runtime_env(environment).build();
         }
         let extensions = &mut state.config_mut().options_mut().extensions;
-        extensions.insert(statement);
-        extensions.insert(super::nested_function::Template(self.template.clone()));
+        extensions.insert(statement.with_template(&self.template));
         // Functions find the statement through the execution properties also while planning.
         state.mark_start_execution();
         state

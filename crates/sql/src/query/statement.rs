@@ -8,6 +8,8 @@ use super::common_rows::CommonRows;
 use crate::context::StatementContext;
 use datafusion::common::config::{ConfigEntry, ConfigExtension, ConfigOptions, ExtensionOptions};
 use datafusion::common::{DataFusionError, Result};
+use datafusion::execution::{SessionState, SessionStateBuilder};
+use datafusion::prelude::SessionConfig;
 use std::any::Any;
 use std::fmt;
 use std::sync::{Arc, Weak};
@@ -20,6 +22,7 @@ pub struct Statement {
     columns: Option<Arc<ColumnCache>>,
     parameters: Arc<(Vec<SqlType>, Vec<Datum>)>,
     common_rows: Weak<CommonRows>,
+    template: Option<Arc<SessionState>>,
 }
 
 impl fmt::Debug for Statement {
@@ -36,6 +39,7 @@ impl Statement {
             columns,
             parameters: Arc::default(),
             common_rows: Weak::new(),
+            template: None,
         }
     }
 
@@ -54,6 +58,28 @@ impl Statement {
         }
     }
 
+    /// With the state that those of nested queries are made from.
+    pub(super) fn with_template(self, template: &Arc<SessionState>) -> Self {
+        Statement {
+            template: Some(Arc::clone(template)),
+            ..self
+        }
+    }
+
+    /// A state for nested queries of the statement that `options` belong to. They run on one thread: most are tiny.
+    pub(super) fn nested_state(options: &ConfigOptions) -> Result<SessionState> {
+        let template = Statement::get(options)?
+            .template
+            .as_deref()
+            .ok_or_else(outside)?;
+        let config = SessionConfig::from(options.clone()).with_target_partitions(1);
+        let mut state = SessionStateBuilder::new_from_existing(template.clone())
+            .with_config(config)
+            .build();
+        state.mark_start_execution();
+        Ok(state)
+    }
+
     pub fn parameters(&self) -> (&[SqlType], &[Datum]) {
         (&self.parameters.0, &self.parameters.1)
     }
@@ -64,8 +90,7 @@ impl Statement {
 
     /// The statement that this configuration belongs to.
     pub fn get(options: &ConfigOptions) -> Result<&Statement> {
-        let found = options.extensions.get::<Statement>();
-        found.ok_or_else(|| DataFusionError::Internal("plan runs outside a statement".into()))
+        options.extensions.get().ok_or_else(outside)
     }
 
     /// The decoded columns that the statement may use and add to.
@@ -77,6 +102,10 @@ impl Statement {
     pub fn of(options: &ConfigOptions) -> Result<&Arc<StatementContext>> {
         Statement::get(options).map(|statement| &statement.context)
     }
+}
+
+fn outside() -> DataFusionError {
+    DataFusionError::Internal("plan runs outside a statement".into())
 }
 
 impl ConfigExtension for Statement {
