@@ -165,14 +165,7 @@ impl Session {
         table: &Arc<Table>,
         condition: Option<&ast::Expr>,
     ) -> Result<TableWriter> {
-        let planner = crate::query::Planner {
-            catalog,
-            database: self.database_oid,
-            settings: &self.expr_settings,
-            registry: &self.instance.registry,
-            virtual_tables: &self.instance.virtual_tables,
-            surrounding: Default::default(),
-        };
+        let planner = self.planner(catalog, Default::default());
         let mut writer = TableWriter::new(&planner, table)?;
         if let Some(condition) = condition {
             writer.take_only(&planner, condition)?;

@@ -204,6 +204,22 @@ impl Session {
         self.plan(text, statement, declared)
     }
 
+    /// With this session's database and settings.
+    pub(super) fn planner<'a>(
+        &'a self,
+        catalog: &'a Arc<Catalog>,
+        surrounding: Surrounding<'a>,
+    ) -> Planner<'a> {
+        Planner {
+            catalog,
+            database: self.database_oid,
+            settings: &self.expr_settings,
+            registry: &self.instance.registry,
+            virtual_tables: &self.instance.virtual_tables,
+            surrounding,
+        }
+    }
+
     /// Plans a statement against the catalog as this session sees it.
     pub(super) fn plan(
         &mut self,
@@ -229,21 +245,15 @@ impl Session {
         let recording = Recording::begin(self.database_oid, declared.iter().flatten());
         self.check_temporary()?;
         let (variables, calls) = (self.routines.variables.clone(), Default::default());
-        let planner = Planner {
-            catalog: &catalog,
-            database: self.database_oid,
-            settings: &self.expr_settings,
-            registry: &self.instance.registry,
-            virtual_tables: &self.instance.virtual_tables,
-            surrounding: Surrounding {
-                variables: variables.as_deref(),
-                calls: Some(&calls),
-                context: Some(&context),
-                values: Some(values),
-                is_applied: self.applies && !self.in_routine(),
-                ..Surrounding::default()
-            },
+        let surrounding = Surrounding {
+            variables: variables.as_deref(),
+            calls: Some(&calls),
+            context: Some(&context),
+            values: Some(values),
+            is_applied: self.applies && !self.in_routine(),
+            ..Surrounding::default()
         };
+        let planner = self.planner(&catalog, surrounding);
         let parts = dml::with::plan_locking(&planner, &statement, &declared)?;
         let with_parts = |plan: WithPlan| {
             let types = plan.parameter_types.clone();
@@ -403,20 +413,14 @@ impl Session {
         }
         let (context, catalog) = (self.context_without_rows(), self.catalog());
         let (variables, calls) = (self.routines.variables.clone(), Default::default());
-        let planner = Planner {
-            catalog: &catalog,
-            database: self.database_oid,
-            settings: &self.expr_settings,
-            registry: &self.instance.registry,
-            virtual_tables: &self.instance.virtual_tables,
-            surrounding: Surrounding {
-                variables: variables.as_deref(),
-                calls: Some(&calls),
-                context: Some(&context),
-                values: Some(values),
-                ..Surrounding::default()
-            },
+        let surrounding = Surrounding {
+            variables: variables.as_deref(),
+            calls: Some(&calls),
+            context: Some(&context),
+            values: Some(values),
+            ..Surrounding::default()
         };
+        let planner = self.planner(&catalog, surrounding);
         let analyzed = planner.query(query, declared)?;
         if calls.lock().needs_session {
             return Ok(None);
