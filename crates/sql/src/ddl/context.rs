@@ -271,6 +271,25 @@ impl DdlContext<'_> {
         Ok(store::lock_name(self.txn, &key, self.wait).await?.is_some())
     }
 
+    /// Locks a name and says whether it is free. One that is taken is an error, or with IF NOT EXISTS a notice.
+    pub(super) async fn may_create(
+        &mut self,
+        kind: NameKind,
+        parent: ObjectId,
+        name: &str,
+        if_not_exists: bool,
+    ) -> Result<bool> {
+        if !self.name_is_taken(kind, parent, name).await? {
+            return Ok(true);
+        }
+        let taken = store::name_taken(kind, name);
+        if !if_not_exists {
+            return Err(taken);
+        }
+        self.notice_of(taken.state, format!("{}, skipping", taken.message));
+        Ok(false)
+    }
+
     /// Gives a name to an object; PostgreSQL's error if it is taken.
     pub(super) async fn claim_name(
         &mut self,

@@ -168,14 +168,10 @@ async fn begin(d: &mut DdlContext<'_>, create: &ast::CreateTable) -> Result<Opti
     let schema = d
         .relation_schema(schema.as_deref(), create.temporary)
         .await?;
-    if d.name_is_taken(NameKind::Relation, schema.oid, &name)
+    if !d
+        .may_create(NameKind::Relation, schema.oid, &name, create.if_not_exists)
         .await?
     {
-        let taken = store::name_taken(NameKind::Relation, &name);
-        if !create.if_not_exists {
-            return Err(taken);
-        }
-        d.notice_of(taken.state, format!("{}, skipping", taken.message));
         return Ok(None);
     }
     // PostgreSQL has a type for the rows of each table.

@@ -8,7 +8,7 @@ use super::names::{
 };
 use super::{online, rows};
 use crate::catalog::descriptor::*;
-use crate::catalog::store::{self, NameKind};
+use crate::catalog::store::NameKind;
 use crate::catalog::{Relation, table_index_names};
 use crate::functions::Volatility;
 use sqlparser::ast::{self, Expr};
@@ -59,14 +59,15 @@ pub(super) async fn create_index(
                     "syntax error at or near \".\": an index goes into the schema of its table, \"{name}\""
                 )));
             }
-            if d.name_is_taken(NameKind::Relation, table.schema, &name)
+            if !d
+                .may_create(
+                    NameKind::Relation,
+                    table.schema,
+                    &name,
+                    create.if_not_exists,
+                )
                 .await?
             {
-                let taken = store::name_taken(NameKind::Relation, &name);
-                if !create.if_not_exists {
-                    return Err(taken);
-                }
-                d.notice_of(taken.state, format!("{}, skipping", taken.message));
                 return Ok("CREATE INDEX");
             }
             name

@@ -25,12 +25,10 @@ pub(super) async fn create_schema(
     d.rights().require_on(d.database, Privileges::CREATE)?;
     d.rights().must_become(owner)?;
     check_schema_name(&name)?;
-    if d.name_is_taken(NameKind::Schema, d.database, &name).await? {
-        let taken = store::name_taken(NameKind::Schema, &name);
-        if !if_not_exists {
-            return Err(taken);
-        }
-        d.notice_of(taken.state, format!("{}, skipping", taken.message));
+    if !d
+        .may_create(NameKind::Schema, d.database, &name, if_not_exists)
+        .await?
+    {
         return Ok("CREATE SCHEMA");
     }
     let oid = d.ids.object_id().await?;

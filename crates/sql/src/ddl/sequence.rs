@@ -5,7 +5,7 @@ use super::constraints::Pending;
 use super::names::{choose_relation_name, object_name};
 use crate::catalog::Relation;
 use crate::catalog::descriptor::*;
-use crate::catalog::store::{self, NameKind};
+use crate::catalog::store::NameKind;
 use crate::query::type_names;
 use sqlparser::ast::{
     DataType, DollarQuotedString, Expr, FunctionArg, FunctionArgExpr, FunctionArguments,
@@ -31,14 +31,10 @@ pub(super) async fn create_sequence(
     let schema = d
         .relation_schema(schema.as_deref(), create.temporary)
         .await?;
-    if d.name_is_taken(NameKind::Relation, schema.oid, &name)
+    if !d
+        .may_create(NameKind::Relation, schema.oid, &name, create.if_not_exists)
         .await?
     {
-        let taken = store::name_taken(NameKind::Relation, &name);
-        if !create.if_not_exists {
-            return Err(taken);
-        }
-        d.notice_of(taken.state, format!("{}, skipping", taken.message));
         return Ok("CREATE SEQUENCE");
     }
     let sql_type = match create.data_type {
