@@ -73,7 +73,7 @@ const ARGUMENTS: &str = "[#|#|NULL], [#|#|NULL], ['2024-03-31 00:#0Z'|'2024-03-3
 const STATEMENTS: &[&str] = &[
     "SELECT id FROM t WHERE _ ORDER BY ~ [|LIMIT #]",
     "SELECT id FROM t WHERE _ ORDER BY ~ [|LIMIT 1|LIMIT # OFFSET 1] FOR UPDATE [|SKIP LOCKED]",
-    "SELECT id FROM t WHERE (b, a, id) [<|<=|>|>=] ($1, $2 * 5, #0) [||AND (_)] ORDER BY [b DESC NULLS LAST, a, id|b NULLS FIRST, a DESC, id DESC] LIMIT #5",
+    "SELECT id FROM t WHERE (b, a, id) [<|<=|>|>=] ($1, $2 * 5, #0) [||AND (_)] ORDER BY [b DESC NULLS LAST, a, id|b NULLS FIRST, a DESC, id DESC] LIMIT #5 [|FOR UPDATE]",
     "SELECT min([a|b|name]), max([id|at|b|name]) FROM t WHERE _",
     "UPDATE t SET a = b, b = a WHERE _ RETURNING id, a",
     "DELETE FROM t WHERE [_|ctid IN (SELECT ctid FROM t WHERE _ ORDER BY id LIMIT #)] RETURNING id",

@@ -3,7 +3,7 @@
 use super::Scalar;
 use super::access::{AccessPath, conjuncts};
 use super::query::{DirectQuery, Source};
-use super::rivals::{Paths, Wanted};
+use super::rivals::{Chosen, Paths, Wanted};
 use super::steps::{Step, limits};
 use crate::ddl::quote_ident;
 use crate::explain::expressions::{Names, sort_key};
@@ -42,10 +42,9 @@ impl DirectQuery {
             order: &self.order,
             rows: None,
         });
-        let paths = path.chosen_for(wanted, to).await;
-        let mut source = path.scan_by(&paths, to).await;
-        let is_ordered = matches!(&paths[..], [only] if only.gives_order(&self.order));
-        if !self.order.is_empty() && !is_ordered {
+        let chosen = path.chosen_for(wanted, to).await;
+        let mut source = path.scan_by(&chosen.paths, to).await;
+        if !self.order.is_empty() && !chosen.gives_order(&self.order) {
             let (mut sort, names) = (PlanNode::new("Sort"), path.names(&[]));
             let keys = self.order.iter();
             let keys = keys.map(|it| sort_key(names.get(it.column), it.ascending, it.nulls_first));
@@ -98,14 +97,14 @@ impl DirectQuery {
 impl AccessPath {
     /// The scan of a change, for one execution.
     pub async fn explain_for(&self, to: &mut Explainer<'_>) -> PlanNode {
-        let paths = self.chosen_for(Wanted::default(), to).await;
-        self.scan_by(&paths, to).await
+        let chosen = self.chosen_for(Wanted::default(), to).await;
+        self.scan_by(&chosen.paths, to).await
     }
 
-    async fn chosen_for(&self, wanted: Wanted<'_>, to: &mut Explainer<'_>) -> Paths<'_> {
+    async fn chosen_for(&self, wanted: Wanted<'_>, to: &mut Explainer<'_>) -> Chosen<'_> {
         match &mut to.counts {
-            Some(counts) => counts.take_paths(self),
-            None => self.cheapest(wanted, to.params, to.ctx).await.paths,
+            Some(counts) => counts.take_chosen(self),
+            None => self.cheapest(wanted, to.params, to.ctx).await,
         }
     }
 

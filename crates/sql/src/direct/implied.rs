@@ -164,7 +164,7 @@ fn of_alternatives(alternatives: &[Scalar], is_fixed: &dyn Fn(&Scalar) -> bool) 
 }
 
 /// Beside `<` a text has the order of its locale, and beside `=` it is plain.
-pub(crate) fn is_same_value(a: &Scalar, b: &Scalar) -> bool {
+pub(super) fn is_same_value(a: &Scalar, b: &Scalar) -> bool {
     match [a, b].map(|it| it.ordered_value().0) {
         [Scalar::Constant(a), Scalar::Constant(b)] if a.any_text().is_some() => {
             a.any_text() == b.any_text()

@@ -4,11 +4,11 @@
 use super::access::AccessPath;
 use super::cursor::{MAX_PAGE_ROWS, Reader};
 use super::query::{DirectQuery, RowLock, decode_wanted, matches};
-use super::rivals::{Chosen, Paths, Wanted};
+use super::rivals::{Chosen, Wanted};
 use super::scalar::Scalar;
 use super::steps::{SortKey, Step, sort_tagged};
 use crate::context::StatementContext;
-use crate::explain::profile::{Part, address};
+use crate::explain::profile::{Part, Timer, address};
 use crate::query::KeptRows;
 use crate::query::planner::LockWait;
 use crate::table_codec::row_lock_error;
@@ -36,13 +36,18 @@ pub(super) struct Locking<'a> {
     pub is_gone: bool,
 }
 
-/// What a path in the order of the result has given.
+/// What paths in the order of the result have given.
 #[derive(Default)]
 struct First {
     rows: Vec<Row>,
     is_all: bool,
     /// If not: the keys of those rows, and of the skipped ones between them.
     tried: BTreeSet<Key>,
+    /// What is left of [`Chosen::patience`].
+    patience: Option<usize>,
+    /// The rows that were read, and those of them that met the condition.
+    read: usize,
+    kept: usize,
 }
 
 impl DirectQuery {
@@ -79,26 +84,31 @@ impl Locking<'_> {
             ..
         } = *self;
         let (done, wanted) = (query.steps_before_locks(), query.wanted(params, ctx)?);
-        let Chosen {
-            mut paths,
-            patience,
-        } = path.cheapest(wanted, params, ctx).await;
+        let mut chosen = path.cheapest(wanted, params, ctx).await;
         let timer = ctx.timer();
         let finish = |rows: Vec<Row>| {
             timer.end(Part::Locks(address(query)), rows.len());
             query.finish(rows, done, timer, ctx, params)
         };
         let mut first = First::default();
-        if let ([only], Some(enough)) = (&paths[..], wanted.rows)
-            && only.gives_order(wanted.order)
+        if let Some(enough) = wanted.rows
+            && chosen.gives_order(wanted.order)
         {
-            first = self.first(only, enough, patience).await?;
+            (first.is_all, first.patience) = (true, chosen.patience);
+            let mut scan = ctx.timer();
+            for piece in &chosen.paths {
+                self.first(piece, enough, &mut first, &mut scan).await?;
+                if !first.is_all || first.rows.len() >= enough {
+                    break;
+                }
+            }
+            scan.end_scan(path, first.kept, first.read - first.kept);
             if first.is_all {
                 return finish(first.rows);
             }
-            paths = path.cheapest(Wanted::default(), params, ctx).await.paths;
+            chosen = path.cheapest(Wanted::default(), params, ctx).await;
         }
-        let mut found = self.sorted(&paths).await?;
+        let mut found = self.sorted(&chosen).await?;
         timer.end(Part::Sort(address(query)), found.len());
         found.retain(|(key, _)| !first.tried.contains(key));
         let (enough, mut rows) = (query.rows_needed(done, ctx, params)?, first.rows);
@@ -135,8 +145,9 @@ impl Locking<'_> {
         &mut self,
         path: &AccessPath,
         enough: usize,
-        patience: Option<usize>,
-    ) -> Result<First> {
+        first: &mut First,
+        scan: &mut Timer<'_>,
+    ) -> Result<()> {
         let Locking {
             query, ctx, params, ..
         } = *self;
@@ -145,16 +156,15 @@ impl Locking<'_> {
         let path = &*path.for_execution(params, ctx);
         ctx.note_scan(path);
         let skipped = LOCKED_BY_OTHERS * usize::from(self.lock.wait == LockWait::SkipLocked);
-        let mut cursor = path.open(params, ctx, Some(enough.saturating_add(skipped)))?;
+        let expected = (enough - first.rows.len()).saturating_add(skipped);
+        let mut cursor = path.open(params, ctx, Some(expected))?;
         let skip = || {
             query
                 .queue
                 .skip(path, &mut cursor, self.transaction, ctx, params)
         };
-        let (mut search, mut first) = (is_own.then(skip).flatten(), First::default());
+        let (mut search, patience) = (is_own.then(skip).flatten(), first.patience);
         let mut gathered: Vec<Key> = Vec::new();
-        let (mut scan, mut read, mut kept) = (ctx.timer(), 0, 0);
-        first.is_all = true;
         while first.rows.len() < enough {
             if patience.is_some_and(|most| cursor.rows_read() > most) {
                 first.is_all = false;
@@ -168,7 +178,7 @@ impl Locking<'_> {
                 break;
             };
             ctx.pace().await?;
-            read += 1;
+            first.read += 1;
             if let Some(going) = search {
                 let row = decode_wanted(&path.codec, &value, self.columns)?;
                 search = going.pass(&key, &row, ctx, params)?;
@@ -179,7 +189,7 @@ impl Locking<'_> {
             {
                 first.tried.extend(patience.map(|_| key.clone()));
                 gathered.push(key);
-                kept += 1;
+                first.kept += 1;
                 if gathered.len() >= MAX_PAGE_ROWS.min(enough - first.rows.len())
                     || query.waits
                     || !self.transaction.is_far(&gathered[0], self.lock.mode)
@@ -191,18 +201,20 @@ impl Locking<'_> {
                 }
             }
         }
-        scan.end_scan(self.path, kept, read - kept);
+        first.patience = patience.map(|most| most.saturating_sub(cursor.rows_read()));
+        let locking = ctx.timer();
         self.lock_rows(&gathered, enough, &mut first.rows).await?;
-        Ok(first)
+        scan.leave_out(locking);
+        Ok(())
     }
 
     /// The keys of all rows in the order of the result, each with what it was sorted by.
-    async fn sorted(&mut self, paths: &Paths<'_>) -> Result<Vec<(Key, Row)>> {
+    async fn sorted(&mut self, chosen: &Chosen<'_>) -> Result<Vec<(Key, Row)>> {
         let Locking {
             query, ctx, params, ..
         } = *self;
         let (codec, mut found) = (&self.path.codec, Vec::new());
-        let is_sorted = matches!(&paths[..], [only] if only.gives_order(&query.order));
+        let is_sorted = chosen.gives_order(&query.order);
         let order = if is_sorted { &[][..] } else { &query.order };
         let positions = Vec::from_iter(order.iter().map(|key| key.column));
         let by_columns = Vec::from_iter(order.iter().enumerate().map(|(at, key)| SortKey {
@@ -214,7 +226,7 @@ impl Locking<'_> {
         }));
         let by_step = query.sort().filter(|_| query.order.is_empty());
         let (scan, mut read) = (ctx.timer(), 0);
-        for path in paths {
+        for path in &chosen.paths {
             let path = &*path.for_execution(params, ctx);
             ctx.note_scan(path);
             let mut cursor = path.open(params, ctx, None)?;

@@ -37,6 +37,7 @@ mod scalar_compile;
 mod scalar_eval;
 pub(crate) mod sets;
 mod steps;
+pub(crate) mod ties;
 
 #[cfg(test)]
 mod property_tests;

@@ -3,6 +3,7 @@
 //! The form of `status = 'done' AND customer = 55` does not tell which finds fewer, and such statements of one table are not planned by
 //! [`crate::rows`]. So unless their path is plainly the best, it has *rivals*: other indexes that fit the condition, those that fit
 //! only with these parameters ([`super::folding`], [`super::implied`], [`super::derived`]), and one for each alternative of an OR.
+//! A path in the wanted order is read in pieces where it would pass over many [ties](super::ties).
 
 use super::access::{AccessPath, Locator, OrderColumn, conjuncts, without};
 use super::choice::matching;
@@ -12,6 +13,7 @@ use super::implication::{Judge, is_known};
 use super::implied;
 use super::partitions::Partitions;
 use super::scalar::Scalar;
+use super::ties::{Halves, MANY_TIES};
 use crate::context::StatementContext;
 use crate::statistics::TableStatistics;
 use crate::table_codec::Access;
@@ -44,6 +46,37 @@ pub struct Chosen<'p> {
     pub paths: Paths<'p>,
     /// Of a path that was chosen because it is likely to end early: the rows after which it is given up for the paths to all.
     pub patience: Option<usize>,
+    /// The paths are pieces of the wanted order, one after the other.
+    in_pieces: bool,
+}
+
+impl<'p> Chosen<'p> {
+    /// Without any rival.
+    pub fn own(path: &'p AccessPath) -> Self {
+        Chosen {
+            paths: path.alone(),
+            patience: None,
+            in_pieces: false,
+        }
+    }
+
+    /// Whether rows come in this order. If one was wanted, it must be that.
+    pub fn gives_order(&self, order: &[OrderColumn]) -> bool {
+        self.in_pieces || matches!(&self.paths[..], [only] if only.gives_order(order))
+    }
+
+    /// A copy that borrows no path.
+    pub fn detached<'any>(&self) -> Chosen<'any> {
+        let copies = self
+            .paths
+            .iter()
+            .map(|it| Cow::Owned(AccessPath::clone(it)));
+        Chosen {
+            paths: copies.collect(),
+            patience: self.patience,
+            in_pieces: self.in_pieces,
+        }
+    }
 }
 
 /// The longest OR that is taken apart to spare so many rows. Each alternative excludes all before it, so the work grows by the square.
@@ -101,13 +134,10 @@ impl AccessPath {
                 .statistics
                 .of_table(self.codec.table(), ctx, false);
             let chosen = self.cheapest_by(&*Box::pin(statistics).await, wanted, params, ctx);
-            ctx.note_rivals(self, &chosen.paths);
+            ctx.note_rivals(self, &chosen);
             return chosen;
         }
-        Chosen {
-            paths: self.alone(),
-            patience: None,
-        }
+        Chosen::own(self)
     }
 
     /// A partial index that finds the condition's rows and no others. That takes no statistics.
@@ -142,11 +172,12 @@ impl AccessPath {
         let share = |path: &AccessPath| path.indexed_share() * path.share(statistics, params, ctx);
         let assumed = &mut Vec::new();
         let mut all: Vec<Paths<'_>> = vec![self.alone()];
-        match self.search(Judge {
+        let mut search = self.search(Judge {
             params,
             ctx: Some(ctx),
             assumed,
-        }) {
+        });
+        match &mut search {
             Some(search) => all.extend(search.rivals(wanted.order, statistics.rows, &share)),
             None => all.extend(self.others.iter().map(|it| smallvec![Cow::Borrowed(it)])),
         }
@@ -170,10 +201,19 @@ impl AccessPath {
         let is_bet = shares
             .iter()
             .any(|other| *other < shares[best] * CLEARLY_FEWER);
-        Chosen {
+        let mut chosen = Chosen {
             paths: all.swap_remove(best),
             patience: is_bet.then_some((matches * CLEARLY_FEWER) as usize),
+            in_pieces: false,
+        };
+        if let Some(mut search) = search
+            && chosen.gives_order(wanted.order)
+            && let Some(pieces) = search.with_ties_apart(wanted.order, statistics, &share)
+        {
+            chosen.paths = pieces.into_iter().map(Cow::Owned).collect();
+            chosen.in_pieces = true;
         }
+        chosen
     }
 
     fn indexed_share(&self) -> f64 {
@@ -188,7 +228,7 @@ impl AccessPath {
 
 impl Search<'_> {
     fn rivals<'p>(
-        mut self,
+        &mut self,
         order: &[OrderColumn],
         table_rows: f64,
         share: &dyn Fn(&AccessPath) -> f64,
@@ -241,6 +281,65 @@ impl Search<'_> {
                 .map(Cow::Owned)
         };
         alternatives.iter().map(best).collect()
+    }
+
+    /// Paths that give the order one after the other. `None`: there is no row comparison, few rows tie, or no index spares them.
+    fn with_ties_apart(
+        &mut self,
+        order: &[OrderColumn],
+        statistics: &TableStatistics,
+        share: &dyn Fn(&AccessPath) -> f64,
+    ) -> Option<Vec<AccessPath>> {
+        let condition = self.own.condition.as_ref()?;
+        let has_or = conjuncts(condition)
+            .iter()
+            .any(|it| matches!(it, Scalar::Or(_)));
+        if order.is_empty() || !has_or || condition.is_volatile() {
+            return None;
+        }
+        let terms = self.judge.condition(condition)?;
+        self.pieces(&terms, order, statistics, share)
+    }
+
+    /// The same for some terms. The ties in the first key are taken apart by the next.
+    fn pieces(
+        &mut self,
+        terms: &[Scalar],
+        order: &[OrderColumn],
+        statistics: &TableStatistics,
+        share: &dyn Fn(&AccessPath) -> f64,
+    ) -> Option<Vec<AccessPath>> {
+        let (key, later) = order.split_first().filter(|it| !it.1.is_empty())?;
+        let column = statistics.columns.get(key.column)?.as_ref()?;
+        if statistics.rows * column.largest_share() < MANY_TIES {
+            return None;
+        }
+        let (at, halves) =
+            (0..terms.len()).find_map(|at| Some((at, Halves::of(&terms[at], *key, &is_known)?)))?;
+        let with = |half: &Scalar| [&terms[..at], conjuncts(half), &terms[at + 1..]].concat();
+        let mut best = |terms: &[Scalar], order: &[OrderColumn]| {
+            let paths = self.paths(terms, order).into_iter();
+            paths
+                .filter(|it| it.gives_order(order))
+                .min_by(|a, b| share(a).total_cmp(&share(b)))
+        };
+        let spares_rows = |path: &AccessPath| match &path.locator {
+            Locator::Range { lower, upper, .. } => !lower.is_empty() || !upper.is_empty(),
+            _ => false,
+        };
+        let tied = with(halves.ties);
+        let ties = best(&tied, order).filter(spares_rows)?;
+        let beyond = best(&with(halves.beyond), order)?;
+        let ties = self
+            .pieces(&tied, later, statistics, share)
+            .unwrap_or_else(|| vec![ties]);
+        Some(
+            halves
+                .in_order(ties, vec![beyond])
+                .into_iter()
+                .flatten()
+                .collect(),
+        )
     }
 
     /// A path for each index that is of use for these terms or for the order.

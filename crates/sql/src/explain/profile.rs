@@ -7,13 +7,12 @@ use super::{Measured, PlanNode, TriggerTime};
 use crate::catalog::descriptor::ObjectId;
 use crate::context::StatementContext;
 use crate::direct::AccessPath;
-use crate::direct::rivals::Paths;
+use crate::direct::rivals::Chosen;
 use crate::query::AnalyzedQuery;
 use crate::query::measured::BatchSteps;
 use crate::rows::Choice;
 use crate::session::prepared::Prepared;
 use parking_lot::Mutex;
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use types::Datum;
@@ -36,7 +35,7 @@ pub struct Counts {
     /// By [`AnalyzedQuery::address`].
     pub queries: BTreeMap<usize, QueryRun>,
     /// The rivals that were read in the place of a path.
-    rivals: BTreeMap<usize, Paths<'static>>,
+    rivals: BTreeMap<usize, Chosen<'static>>,
     pub triggers: BTreeMap<ObjectId, TriggerTime>,
 }
 
@@ -131,12 +130,10 @@ impl Counts {
     }
 
     /// The paths that were read for this one.
-    pub fn take_paths<'p>(&mut self, own: &'p AccessPath) -> Paths<'p> {
+    pub fn take_chosen<'p>(&mut self, own: &'p AccessPath) -> Chosen<'p> {
         match self.rivals.remove(&address(own)) {
-            Some(rivals) => (rivals.into_iter())
-                .map(|it| Cow::Owned(it.into_owned()))
-                .collect(),
-            None => own.alone(),
+            Some(rivals) => rivals.detached(),
+            None => Chosen::own(own),
         }
     }
 }
@@ -153,10 +150,9 @@ impl StatementContext {
     }
 
     /// Tells EXPLAIN ANALYZE what is read in the place of a plan's own path.
-    pub fn note_rivals(&self, own: &AccessPath, chosen: &Paths<'_>) {
+    pub fn note_rivals(&self, own: &AccessPath, chosen: &Chosen<'_>) {
         if let Some(profile) = &self.profile {
-            let copies = chosen.iter().map(|it| Cow::Owned(AccessPath::clone(it)));
-            (profile.counts.lock().rivals).insert(address(own), copies.collect());
+            (profile.counts.lock().rivals).insert(address(own), chosen.detached());
         }
     }
 }

@@ -1,30 +1,16 @@
-//! Pages that begin behind a row: `WHERE (a, b) > (x, y) ORDER BY a, b`.
-//!
-//! An index is bounded by `a >= x`, which the condition implies. Where many rows tie in `a`, such a scan would pass over all of
-//! those before `y`. So the table is read twice: by `a = x AND b > y`, and then by `a > x`.
+//! Reads a table in the two [`Halves`] of a row comparison.
 
 use super::Demand;
 use crate::direct::Scalar;
-use crate::direct::access::conjuncts;
-use crate::direct::choice::ordered_column;
+use crate::direct::access::{OrderColumn, conjuncts};
 use crate::direct::implication::is_written_alike;
-use crate::direct::implied::{self, is_same_value};
-use crate::functions::comparison::Comparison;
-use crate::rows::plan::{Node, Order};
+use crate::direct::implied;
+use crate::direct::ties::{Halves, MANY_TIES};
+use crate::rows::plan::Node;
 use crate::rows::planner::Planner;
 use crate::rows::relation::Relation;
 use crate::rows::value::{Conditions, Value};
 use std::sync::Arc;
-
-/// To pass over fewer rows is cheaper than a second scan.
-const MANY_TIES: f64 = 16.0;
-
-/// `beyond OR ties`, of which no row meets both.
-struct Halves<'s> {
-    beyond: &'s Scalar,
-    ties: &'s Scalar,
-    ties_first: bool,
-}
 
 impl Planner<'_> {
     /// `None`: the conditions or the order are of another kind, or few of the table's `rows` tie.
@@ -44,9 +30,15 @@ impl Planner<'_> {
                 && !value.is_volatile()
                 && !value.waits()
         };
+        let key = OrderColumn {
+            column: key.slot,
+            ascending: key.ascending,
+            nulls_first: key.nulls_first,
+            texts: key.texts,
+        };
         let mut plain = conditions.iter().filter(|it| it.subqueries.is_empty());
         let (whole, halves) =
-            plain.find_map(|it| Some((it, Halves::of(&it.scalar, *key, &is_fixed)?)))?;
+            plain.find_map(|it| Some((it, Halves::of(&it.scalar, key, &is_fixed)?)))?;
         // Each half says more than these, and its rows would be estimated by both.
         let bounds = implied::terms(&whole.scalar, &is_fixed);
         let mut others = conditions.to_vec();
@@ -70,48 +62,6 @@ impl Planner<'_> {
                 ..demand
             },
         )?;
-        Some(Node::appended(match halves.ties_first {
-            true => vec![ties, beyond],
-            false => vec![beyond, ties],
-        }))
-    }
-}
-
-impl<'s> Halves<'s> {
-    /// Of `key > x OR key = x AND …`, and of the same with `<`.
-    fn of(term: &'s Scalar, key: Order, is_fixed: &dyn Fn(&Scalar) -> bool) -> Option<Self> {
-        let Scalar::Or(alternatives) = term else {
-            return None;
-        };
-        let [beyond, ties] = &alternatives[..] else {
-            return None;
-        };
-        let on_key = |term: &'s Scalar| match term {
-            Scalar::Compare {
-                comparison,
-                left,
-                right,
-                blank_padded: false,
-            } if is_fixed(right) => {
-                let (slot, texts) = ordered_column(left)?;
-                // Texts of the same bytes tie in any order.
-                let fits = texts == key.texts || *comparison == Comparison::Eq && texts.is_bytes();
-                (slot == key.slot && fits).then_some((*comparison, &**right))
-            }
-            _ => None,
-        };
-        match (on_key(beyond)?, on_key(conjuncts(ties).first()?)?) {
-            ((side @ (Comparison::Gt | Comparison::Lt), value), (Comparison::Eq, other))
-                if is_same_value(value, other) =>
-            {
-                let ties_first = (side == Comparison::Gt) == key.ascending;
-                Some(Halves {
-                    beyond,
-                    ties,
-                    ties_first,
-                })
-            }
-            _ => None,
-        }
+        Some(Node::appended(halves.in_order(ties, beyond).into()))
     }
 }
