@@ -149,7 +149,7 @@ impl Binder<'_> {
         if let Some(value) = self.range_constructor(function, site)? {
             return Ok(value);
         }
-        if let Some(ordered) = super::named_arguments::in_order(function)? {
+        if let Some(ordered) = self.call_in_order(function, site)? {
             return self.function(&ordered, site);
         }
         let call = parts(function, self.is_aggregate_of_extension(&function.name))?;

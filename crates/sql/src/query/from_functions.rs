@@ -286,14 +286,11 @@ impl Binder<'_> {
         }
         match self.extension_call(function, arguments, site)? {
             Some((value, is_set)) => Ok((vec![(None, value)], is_set)),
-            None => self.built_in_columns(
-                &super::names::function_label(function),
-                super::named_arguments::arguments_in_order(function, arguments)?
-                    .as_deref()
-                    .unwrap_or(arguments),
-                alias,
-                site,
-            ),
+            None => {
+                let ordered = self.arguments_in_order(function, arguments, site)?;
+                let name = super::names::function_label(function);
+                self.built_in_columns(&name, ordered.as_deref().unwrap_or(arguments), alias, site)
+            }
         }
     }
 
