@@ -75,6 +75,17 @@ pub(super) fn is_sound(plan: &LogicalPlan, usage: Use) -> bool {
             && is_sound_at_top(plan, usage)
 }
 
+/// Whether a query has one row, whatever the rows that it reads.
+pub(super) fn has_one_row(plan: &LogicalPlan) -> bool {
+    match plan {
+        LogicalPlan::Aggregate(aggregate) => aggregate.group_expr.is_empty(),
+        LogicalPlan::Projection(projection) => has_one_row(&projection.input),
+        LogicalPlan::SubqueryAlias(alias) => has_one_row(&alias.input),
+        LogicalPlan::Sort(sort) => has_one_row(&sort.input),
+        _ => false,
+    }
+}
+
 fn is_sound_at_top(plan: &LogicalPlan, usage: Use) -> bool {
     match plan {
         LogicalPlan::Aggregate(aggregate) if aggregate.group_expr.is_empty() => {

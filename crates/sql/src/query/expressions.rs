@@ -301,7 +301,7 @@ impl Binder<'_> {
             }
             E::Exists { subquery, negated } => {
                 let subquery = self.subquery(subquery, site)?.0;
-                if super::one_row::has_one_row(&subquery.subquery) {
+                if super::decorrelation::has_one_row(&subquery.subquery) {
                     let there = literal(&Datum::Bool(!negated), &SqlType::Bool)?;
                     return Ok(Typed::new(there, SqlType::Bool));
                 }

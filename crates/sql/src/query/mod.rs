@@ -110,7 +110,6 @@ mod new_rows;
 mod null_extended;
 pub mod object_names;
 pub(crate) mod one_input;
-mod one_row;
 pub(crate) mod operators;
 mod ordering;
 mod outer_aggregates;

@@ -83,7 +83,6 @@ impl Runtime {
         options.execution.time_zone = Some("UTC".into());
         let mut rules = Analyzer::new().rules;
         rules.insert(0, Arc::new(super::equality::SqlEquality));
-        rules.insert(1, Arc::new(super::one_row::KeepOneRow));
         let mut physical = PhysicalOptimizer::new().rules;
         super::facts::JoinsByFacts::replace_in(&mut physical);
         super::safeguards::Safeguards::insert_in(&mut physical);
