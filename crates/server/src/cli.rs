@@ -118,6 +118,10 @@ pub struct StartArgs {
     #[arg(long, value_name = "DIR", env = "PHANTOMDB_SOCKET_DIR")]
     pub socket_dir: Option<PathBuf>,
 
+    /// Folder in which COPY, pg_read_file and their like may read and write files [default: there is none]
+    #[arg(long, value_name = "DIR", env = "PHANTOMDB_FILE_DIR")]
+    pub file_dir: Option<PathBuf>,
+
     /// Address for other nodes [default: 127.0.0.1:5451, or any free port if that is taken]
     #[arg(long, value_name = "ADDR", env = "PHANTOMDB_RPC_ADDR")]
     pub rpc_addr: Option<Address>,

@@ -45,6 +45,8 @@ pub struct Config {
     pub sql_addr: SocketAddr,
     /// Of a Unix socket for SQL clients.
     pub socket_dir: Option<PathBuf>,
+    /// What SQL may read and write.
+    pub file_dir: Option<PathBuf>,
     /// For other nodes.
     pub rpc_addr: SocketAddr,
     pub rpc_addr_is_given: bool,
@@ -111,6 +113,7 @@ struct File {
     data: Option<PathBuf>,
     sql_addr: Option<Address>,
     socket_dir: Option<PathBuf>,
+    file_dir: Option<PathBuf>,
     rpc_addr: Option<Address>,
     certs_dir: Option<PathBuf>,
     http_addr: Option<Address>,
@@ -260,6 +263,7 @@ impl Config {
                 .0
                 .ok_or(ConfigError::NoSqlAddress)?,
             socket_dir: args.socket_dir.clone().or(file.socket_dir),
+            file_dir: args.file_dir.clone().or(file.file_dir),
             rpc_addr_is_given: args.rpc_addr.is_some() || file.rpc_addr.is_some(),
             rpc_addr: address(&args.rpc_addr, file.rpc_addr, DEFAULT_RPC_ADDR)
                 .0

@@ -23,6 +23,7 @@ pub mod demo;
 pub mod discovery;
 pub mod env;
 pub mod event_feed;
+mod file_folder;
 pub mod hba;
 pub mod http;
 mod link_client;

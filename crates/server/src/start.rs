@@ -17,6 +17,7 @@ use crate::cluster_views::ClusterViews;
 use crate::compute::{self, Compute};
 use crate::config::{Config, LoopbackAuth};
 use crate::event_feed::EventFeed;
+use crate::file_folder::Folder;
 use crate::hba::RuleFiles;
 use crate::http::{self, MoreMetrics, Pages, Readiness};
 use crate::listener::{self, Listener, SocketFile, socket_path};
@@ -67,6 +68,8 @@ pub enum StartError {
         source: storage::Error,
         hint: &'static str,
     },
+    #[error("cannot use --file-dir: {0}")]
+    FileFolder(std::io::Error),
     #[error("cannot open the database: {}", with_hint(.0))]
     Open(types::Error),
     #[error("cannot listen on {address}: {source}")]
@@ -413,6 +416,8 @@ async fn open(
             )));
         }
     };
+    let file_folder = (config.file_dir.as_ref()).map(|it| Folder::open(it, &config.data));
+    let file_folder = file_folder.transpose().map_err(StartError::FileFolder)?;
     let engine = Arc::new(engine);
     let deferred_writer = engine.finish_writes_in_background()?;
     let weak_engine = Arc::downgrade(&engine);
@@ -462,6 +467,9 @@ async fn open(
                 let links = crate::link_client::LinkClient::new(sql_addr);
                 instance.subscribe_with(Arc::new(crate::publisher_client::PublisherClient(links)));
                 instance.keep_backups_with(Arc::new(crate::backup_locations::ObjectStores));
+                if let Some(folder) = file_folder {
+                    instance.share_files_in(Arc::new(folder));
+                }
                 node.attach(&instance);
                 return Ok((node, instance, deferred_writer));
             }

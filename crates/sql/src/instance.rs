@@ -157,6 +157,8 @@ pub struct Instance {
     pub(crate) connector: OnceLock<Arc<dyn crate::subscriptions::Connector>>,
     /// The way to backups; set once.
     pub(crate) locations: OnceLock<Arc<dyn crate::backup::Locations>>,
+    /// See [`Instance::share_files_in`].
+    pub(crate) file_folder: OnceLock<Arc<dyn crate::files::FileFolder>>,
     /// See [`Instance::log_in_by`].
     pub(crate) login_files: OnceLock<Arc<dyn crate::access::logins::LoginFiles>>,
     /// Where spans go; set once. Without it nothing is traced.
@@ -248,6 +250,7 @@ impl Instance {
             dialer: OnceLock::new(),
             connector: OnceLock::new(),
             locations: OnceLock::new(),
+            file_folder: OnceLock::new(),
             login_files: OnceLock::new(),
             collector: OnceLock::new(),
             temporary_schemas: Mutex::default(),

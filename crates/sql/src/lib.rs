@@ -21,6 +21,7 @@ pub mod ddl;
 pub mod direct;
 pub mod dml;
 pub mod explain;
+pub mod files;
 pub mod functions;
 pub mod instance;
 pub mod inverted;

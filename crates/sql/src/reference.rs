@@ -78,6 +78,7 @@ pub fn functions() -> Vec<Function> {
     all.extend(
         crate::transaction_ids::routines::ALL
             .iter()
+            .chain(crate::files::ROUTINES.iter())
             .map(|it| Function {
                 schema: CATALOG,
                 ..routine(it)

@@ -13,6 +13,8 @@ use types::{Error, Result, SqlState};
 pub struct CopyStatement {
     pub source: CopySource,
     pub direction: CopyDirection,
+    /// A path on the server; `None`: the client sends or takes the data.
+    pub file: Option<String>,
     pub options: CopyOptions,
     /// WHERE: which of the rows that come in are taken.
     pub condition: Option<Box<ast::Expr>>,
@@ -30,9 +32,9 @@ pub enum CopySource {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CopyDirection {
-    /// FROM STDIN.
+    /// FROM.
     In,
-    /// TO STDOUT.
+    /// TO.
     Out,
 }
 
@@ -113,14 +115,15 @@ impl Parser<'_> {
             self.expect(K::To)?;
             CopyDirection::Out
         };
-        // Either word will do: the direction has been said.
-        if self.eat_any(&[K::Stdin, K::Stdout]).is_none() {
-            if self.at_string() || self.at(K::Program) {
-                return Err(Error::unsupported("COPY with a file on the server")
-                    .hint("Use COPY … FROM STDIN or psql's \\copy."));
-            }
-            return Err(self.unexpected());
+        if self.at(K::Program) {
+            return Err(Error::unsupported("COPY with a program on the server")
+                .hint("psql's \\copy runs a program at the client."));
         }
+        // Either word will do: the direction has been said.
+        let file = match self.eat_any(&[K::Stdin, K::Stdout]) {
+            Some(_) => None,
+            None => Some(self.string()?),
+        };
         if self.at_any(&[K::Using, K::Delimiters]) {
             self.eat(K::Using);
             self.expect(K::Delimiters)?;
@@ -162,6 +165,7 @@ impl Parser<'_> {
         Ok(CopyStatement {
             source,
             direction,
+            file,
             options: given.finish()?,
             condition,
         })

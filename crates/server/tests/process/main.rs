@@ -19,6 +19,7 @@ mod dblink;
 mod deadlocks;
 mod doors;
 mod dumps;
+mod files;
 mod full_disk;
 mod heavy;
 mod host;

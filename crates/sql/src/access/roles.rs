@@ -13,6 +13,8 @@ pub const READ_ALL_STATS: ObjectId = 3375;
 const STAT_SCAN_TABLES: ObjectId = 3377;
 pub const SIGNAL_BACKEND: ObjectId = 4200;
 pub const CHECKPOINT: ObjectId = 4544;
+pub const READ_SERVER_FILES: ObjectId = 4569;
+pub const WRITE_SERVER_FILES: ObjectId = 4570;
 pub const EXECUTE_SERVER_PROGRAM: ObjectId = 4571;
 /// Its one member is the owner of the current database.
 pub const DATABASE_OWNER: ObjectId = 6171;
@@ -36,8 +38,8 @@ pub(crate) static PREDEFINED: LazyLock<[Arc<Role>; 16]> = LazyLock::new(|| {
         (STAT_SCAN_TABLES, "pg_stat_scan_tables"),
         (SIGNAL_BACKEND, "pg_signal_backend"),
         (CHECKPOINT, "pg_checkpoint"),
-        (4569, "pg_read_server_files"),
-        (4570, "pg_write_server_files"),
+        (READ_SERVER_FILES, "pg_read_server_files"),
+        (WRITE_SERVER_FILES, "pg_write_server_files"),
         (EXECUTE_SERVER_PROGRAM, "pg_execute_server_program"),
         (DATABASE_OWNER, "pg_database_owner"),
         (READ_ALL_DATA, "pg_read_all_data"),

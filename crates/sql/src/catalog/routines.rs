@@ -66,7 +66,7 @@ pub enum Language {
     Sql,
     /// With RETURN or BEGIN ATOMIC in the place of a string.
     StandardSql,
-    /// Built in: a function of large objects, of sagas or of replication, or a member of the extension that its body names.
+    /// Built in: a function of large objects, of files, of sagas or of replication, or a member of the extension that its body names.
     Internal,
 }
 

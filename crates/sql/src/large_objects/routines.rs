@@ -10,6 +10,9 @@ use types::routine::{Mode, RoutineKind};
 /// With PostgreSQL's object ids, by which clients call them.
 const SIGNATURES: &[(ObjectId, &str)] = &[
     (715, "lo_create(oid) oid"),
+    (764, "lo_import(text) oid"),
+    (765, "lo_export(oid, text) int4"),
+    (767, "lo_import(text, oid) oid"),
     (952, "lo_open(oid, int4) int4"),
     (953, "lo_close(int4) int4"),
     (954, "loread(int4, int4) bytea"),

@@ -30,6 +30,7 @@ fn list(is_shown: bool, element: SqlType, values: impl Iterator<Item = Datum>) -
 /// The functions of `pg_catalog` that are planned as routines.
 pub(crate) fn built_in() -> impl Iterator<Item = &'static Arc<Routine>> {
     (crate::large_objects::routines::ALL.iter())
+        .chain(crate::files::ROUTINES.iter())
         .chain(crate::ddl::events::ROUTINES.iter())
         .chain(crate::transaction_ids::routines::ALL.iter())
 }

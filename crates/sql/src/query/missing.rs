@@ -10,10 +10,7 @@ use types::{Error, SqlType};
 const FUNCTIONS: &[(&str, &str)] = &[
     ("full-text search", "ts_debug ts_parse"),
     ("the time of a commit by its id", "pg_xact_commit_timestamp"),
-    (
-        "a file on the server",
-        "lo_import lo_export pg_ls_dir pg_read_binary_file pg_read_file pg_stat_file pg_rotate_logfile",
-    ),
+    ("a new log file", "pg_rotate_logfile"),
     (
         "PostgreSQL's write-ahead log",
         "pg_backup_start pg_backup_stop pg_create_restore_point pg_log_standby_snapshot pg_promote pg_split_walfile_name pg_switch_wal \

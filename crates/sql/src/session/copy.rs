@@ -1,4 +1,4 @@
-//! COPY conversations.
+//! COPY: conversations with the client, and files on the server.
 
 use super::Session;
 use super::copy_encoding::Incoming;
@@ -13,11 +13,13 @@ use crate::catalog::descriptor::{ObjectId, Table};
 use crate::context::StatementContext;
 use crate::copy::encode::Encoder;
 use crate::dml::TableWriter;
+use crate::files::FileAccess;
 use crate::query::{KeptRows, LargeValues};
 use crate::response::{CopyFormat, CopyPiece, Response, RowChunk, RowSet, RowSource};
 use crate::table_codec::{Access, TableCodec};
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use sqlparser::ast;
 use std::sync::Arc;
@@ -31,7 +33,7 @@ const COPY_OUT_BYTES: usize = 64 << 10;
 /// Rows that are written in one go: enough that the set-up of a batch costs nothing.
 const COPY_BATCH_ROWS: usize = 1024;
 
-/// COPY … FROM STDIN between its messages.
+/// COPY … FROM between the pieces of its data.
 pub(super) struct CopyIn {
     table: Arc<Table>,
     /// `None` only while the session has the reader in hand.
@@ -54,13 +56,55 @@ pub(super) struct CopyIn {
 impl Session {
     pub(super) async fn run_copy(&mut self, copy: &CopyStatement) -> Result<Response> {
         self.ensure_active();
-        match copy.direction {
-            CopyDirection::In => self.start_copy_in(copy).await,
-            CopyDirection::Out => self.copy_out(copy).await,
-        }
+        // A routine's variables mean nothing in COPY.
+        self.routines.variables = None;
+        let format = |columns: usize| CopyFormat {
+            binary: copy.options.kind == CopyKind::Binary,
+            columns: columns as u16,
+        };
+        let rows = match (copy.direction, &copy.file) {
+            (CopyDirection::In, Some(path)) => self.copy_from_file(copy, path).await?,
+            (CopyDirection::Out, Some(path)) => self.copy_to_file(copy, path).await?,
+            (CopyDirection::In, None) => {
+                let copy_in = self.start_copy_in(copy).await?;
+                let format = format(copy_in.columns.len());
+                self.copy = Some(copy_in);
+                return Ok(Response::CopyIn(format));
+            }
+            (CopyDirection::Out, None) => {
+                let (columns, data) = self.copy_out(copy).await?;
+                let format = format(columns);
+                return Ok(Response::CopyOut { format, data });
+            }
+        };
+        Ok(Response::Complete(format!("COPY {rows}")))
     }
 
-    async fn start_copy_in(&mut self, copy: &CopyStatement) -> Result<Response> {
+    async fn copy_from_file(&mut self, copy: &CopyStatement, path: &str) -> Result<u64> {
+        let folder = self.file_folder(FileAccess::Read)?;
+        let mut copy = self.start_copy_in(copy).await?;
+        let mut pieces = folder.read(path, 0).await?;
+        while let Some(piece) = pieces.try_next().await? {
+            Box::pin(self.write_data(&mut copy, Some(piece))).await?;
+        }
+        Box::pin(self.write_rest(&mut copy)).await?;
+        self.instance.note_changes(&copy.table, copy.rows);
+        Ok(copy.rows)
+    }
+
+    async fn copy_to_file(&mut self, copy: &CopyStatement, path: &str) -> Result<u64> {
+        let folder = self.file_folder(FileAccess::Write)?;
+        let (_, data) = self.copy_out(copy).await?;
+        let mut rows = 0;
+        let pieces = data.map_ok(|piece| {
+            rows += piece.rows;
+            Bytes::from(piece.data)
+        });
+        folder.write(path, pieces.boxed()).await?;
+        Ok(rows)
+    }
+
+    async fn start_copy_in(&mut self, copy: &CopyStatement) -> Result<CopyIn> {
         let CopySource::Table {
             schema,
             table,
@@ -119,11 +163,7 @@ impl Session {
         let reader = RowReader::new(&table, &places, &copy.options, incoming, Arc::clone(format))?;
         let ctx = self.statement_context(false)?;
         let writer = self.table_writer(&catalog, &table, copy.condition.as_deref())?;
-        let format = CopyFormat {
-            binary: copy.options.kind == CopyKind::Binary,
-            columns: places.len() as u16,
-        };
-        self.copy = Some(CopyIn {
+        Ok(CopyIn {
             reading: Some(reader.resting(Step::default())),
             columns: places,
             pending: Vec::new(),
@@ -135,8 +175,7 @@ impl Session {
             rows: 0,
             running: None,
             table,
-        });
-        Ok(Response::CopyIn(format))
+        })
     }
 
     /// PostgreSQL's conditions, so that a load that works here works there.
@@ -361,7 +400,11 @@ impl Session {
         }
     }
 
-    async fn copy_out(&mut self, copy: &CopyStatement) -> Result<Response> {
+    /// The number of columns, and the data.
+    async fn copy_out(
+        &mut self,
+        copy: &CopyStatement,
+    ) -> Result<(usize, BoxStream<'static, Result<CopyPiece>>)> {
         let encoding = self.copy_encoding(&copy.options)?;
         let set = match &copy.source {
             CopySource::Query(query) => {
@@ -398,10 +441,7 @@ impl Session {
             .collect();
         let types: Vec<SqlType> = set.columns.iter().map(|c| c.sql_type.clone()).collect();
         let encoder = Encoder::new(copy.options.clone(), names, types.clone());
-        let format = CopyFormat {
-            binary: copy.options.kind == CopyKind::Binary,
-            columns: types.len() as u16,
-        };
+        let columns = types.len();
         let format_context = Arc::clone(self.format_context());
         let data = copy_stream(set, encoder, types, format_context, self.large_values());
         let data = match encoding {
@@ -410,7 +450,7 @@ impl Session {
                 .boxed(),
             None => data.boxed(),
         };
-        Ok(Response::CopyOut { format, data })
+        Ok((columns, data))
     }
 
     /// The rows of a query of some columns of a table, as they are stored. A dump must hold every value, and DataFusion's batches

@@ -4,7 +4,10 @@ use super::Session;
 use crate::access::denied;
 use crate::catalog::descriptor::{FIRST_USER_OBJECT_ID, ObjectId};
 use crate::context::{ReadView, StatementContext};
+use crate::files::FileAccess;
 use crate::large_objects::{Header, LargeObject, MAX_OBJECT_BYTES, Writing};
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt};
 use std::sync::Arc;
 use types::{Datum, Error, Result, SqlState};
 
@@ -19,6 +22,8 @@ const MAX_NUMBERS_TRIED: usize = 1 << 12;
 const MAX_DOUBLINGS: usize = 20;
 /// What one call reads, in bytes: the longest value.
 const MAX_READ_BYTES: u64 = 0x3fff_fffb;
+/// What `lo_export` has in memory at a time.
+const EXPORT_PIECE_BYTES: usize = 1 << 20;
 
 /// What `lo_open` gives a number to.
 #[derive(Clone)]
@@ -43,6 +48,7 @@ impl Session {
             "lo_creat"
                 | "lo_create"
                 | "lo_from_bytea"
+                | "lo_import"
                 | "lo_put"
                 | "lowrite"
                 | "lo_unlink"
@@ -72,6 +78,7 @@ impl Session {
             Some(Datum::Bytea(bytes)) => &bytes[..],
             _ => &[],
         };
+        let path = || arguments.iter().find_map(Datum::as_str).unwrap_or_default();
         let (first, second) = (number(0), number(1));
         let object = LargeObject {
             database: self.database_oid,
@@ -85,6 +92,11 @@ impl Session {
                     self.writing(ctx, object).await?.write(0, bytes).await?;
                 }
                 Datum::Oid(object.oid)
+            }
+            "lo_import" => Datum::Oid(self.import_object(ctx, path(), second as ObjectId).await?),
+            "lo_export" => {
+                self.export_object(ctx, object, path()).await?;
+                Datum::Int4(1)
             }
             "lo_unlink" => {
                 let writing = Writing::lock(&mut self.active_mut()?.txn, ctx, object).await?;
@@ -239,6 +251,40 @@ impl Session {
             SqlState::PROGRAM_LIMIT_EXCEEDED,
             "could not find a free number for a large object",
         ))
+    }
+
+    /// `wanted`: as for [`Session::create_object`].
+    async fn import_object(
+        &mut self,
+        ctx: &StatementContext,
+        path: &str,
+        wanted: ObjectId,
+    ) -> Result<ObjectId> {
+        let folder = self.file_folder(FileAccess::Read)?;
+        let mut pieces = folder.read(path, 0).await?;
+        let object = self.create_object(ctx, wanted).await?;
+        let mut offset = 0;
+        while let Some(piece) = pieces.try_next().await? {
+            self.writing(ctx, object)
+                .await?
+                .write(offset, &piece)
+                .await?;
+            offset += piece.len() as u64;
+        }
+        Ok(object.oid)
+    }
+
+    async fn export_object(
+        &mut self,
+        ctx: &StatementContext,
+        object: LargeObject,
+        path: &str,
+    ) -> Result<()> {
+        let folder = self.file_folder(FileAccess::Write)?;
+        let header = permitted(ctx, object, object.header(&ctx.view).await?)?;
+        let offsets = futures::stream::iter((0..header.size).step_by(EXPORT_PIECE_BYTES));
+        let pieces = offsets.then(|at| read(ctx, object, header, at, EXPORT_PIECE_BYTES as u64));
+        folder.write(path, pieces.map_ok(Bytes::from).boxed()).await
     }
 
     async fn open_object(

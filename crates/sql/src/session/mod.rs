@@ -34,6 +34,7 @@ mod defining;
 mod explain;
 pub(crate) mod exported;
 pub mod extended;
+mod files;
 mod fitting;
 mod function_call;
 mod kept;

@@ -15,7 +15,7 @@
 //!   as it is from nearly all drivers; else Execute has answered when the transaction ends.
 //! - CALL and DO once they have committed.
 //! - Statements that have failed to move a slot, sent a message that is not transactional, or called dblink.
-//! - COPY FROM once its data has begun to come.
+//! - COPY FROM STDIN once its data has begun to come.
 
 use super::Session;
 use super::admission::timed;

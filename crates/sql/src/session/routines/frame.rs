@@ -90,6 +90,8 @@ impl Frame<'_> {
                     Box::pin(session.saga_call(&callee, &arguments)).await?
                 } else if crate::replicated::routines::has(&callee.routine) {
                     Box::pin(session.replication_call(&callee, &arguments)).await?
+                } else if crate::files::has(&callee.routine) {
+                    Box::pin(session.file_call(&callee, &arguments)).await?
                 } else if crate::ddl::events::ROUTINES
                     .iter()
                     .any(|it| it.oid == callee.routine.oid)

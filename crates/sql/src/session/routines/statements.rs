@@ -333,7 +333,9 @@ impl<'s> Frame<'s> {
             | S::FinishPrepared { .. }
             | S::Release(_)
             | S::RollbackTo(_) => "unsupported transaction command in a function".into(),
-            S::Copy(_) => "cannot COPY to/from client in a function".into(),
+            S::Copy(copy) if copy.file.is_none() => {
+                "cannot COPY to/from client in a function".into()
+            }
             S::Query(query) if query.locks.is_empty() => return Ok(()),
             _ if self.code.callee.routine.volatility == Volatility::Volatile => return Ok(()),
             S::Query(_) => "SELECT FOR UPDATE is not allowed in a non-volatile function".into(),
