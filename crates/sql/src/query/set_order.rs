@@ -2,7 +2,8 @@
 //!
 //! SQL promises none for `unnest(tags) FROM (SELECT … ORDER BY …) s`, but PostgreSQL keeps it and programs rely on that. DataFusion's
 //! Unnest step keeps it too, but does not say so, and so the sort is dropped. This rule of the physical optimiser asks for the sort.
-//! It does the same for the calls that come after a sort ([`super::after_sort`]).
+//! It does the same for the calls that come after a sort ([`super::after_sort`]), and for OFFSET without LIMIT, whose sort would
+//! be dropped if its key is not shown (`findings/datafusion-sorts-moved-and-dropped.sh`).
 
 use crate::walk::Walk;
 use datafusion::common::Result;
@@ -12,6 +13,7 @@ use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::output_requirements::OutputRequirements;
 use datafusion::physical_plan::async_func::AsyncFuncExec;
+use datafusion::physical_plan::limit::GlobalLimitExec;
 use datafusion::physical_plan::projection::ProjectionExec;
 use datafusion::physical_plan::sorts::sort::SortExec;
 use datafusion::physical_plan::unnest::UnnestExec;
@@ -30,7 +32,8 @@ impl PhysicalOptimizerRule for SetOrder {
             let projection = step.downcast_ref::<ProjectionExec>();
             let calls =
                 projection.is_some_and(|it| it.expr().iter().any(|it| is_volatile(&it.expr)));
-            match calls || step.is::<AsyncFuncExec>() || step.is::<UnnestExec>() {
+            let only_skips = step.is::<GlobalLimitExec>() && step.fetch().is_none();
+            match calls || only_skips || step.is::<AsyncFuncExec>() || step.is::<UnnestExec>() {
                 true => with_sorted_input(step, calls, config).map(Transformed::yes),
                 false => Ok(Transformed::no(step)),
             }
