@@ -7,7 +7,10 @@ use datafusion::arrow::record_batch::RecordBatch;
 use futures::stream::BoxStream;
 use std::sync::Arc;
 use types::long_work::Many;
-use types::{Error, Result, Row, SqlType};
+use types::{Datum, Error, Result, Row, SqlType};
+
+/// Where a binary array names the type of its elements: behind its number of dimensions and its flags.
+const ELEMENT_TYPE_OFFSET_BYTES: usize = 8;
 
 /// A column of a result, as RowDescription tells it.
 #[derive(Clone, Debug, PartialEq)]
@@ -31,6 +34,16 @@ impl ResultColumn {
     pub fn type_oid(&self) -> u32 {
         self.domain_array()
             .map_or_else(|| self.sql_type.oid(), DomainUse::type_oid)
+    }
+
+    /// Appends a value of this column, which is not NULL, in the binary form of that type.
+    #[inline]
+    pub fn write_binary(&self, value: &Datum, out: &mut Vec<u8>) {
+        let place = out.len() + ELEMENT_TYPE_OFFSET_BYTES;
+        value.write_binary(&self.sql_type, out);
+        if let Some(domain) = self.domain_array() {
+            out[place..place + 4].copy_from_slice(&domain.oid.to_be_bytes());
+        }
     }
 }
 

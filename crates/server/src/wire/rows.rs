@@ -15,9 +15,6 @@ use types::{Datum, Error, Result, SqlState, SqlType};
 const TEXT: i16 = 0;
 const BINARY: i16 = 1;
 
-/// Where a binary array names the type of its elements: behind its number of dimensions and its flags.
-const ELEMENT_TYPE_OFFSET_BYTES: usize = 8;
-
 /// A length that marks NULL.
 const NULL_LENGTH: [u8; 4] = (-1i32).to_be_bytes();
 
@@ -103,11 +100,7 @@ impl<'a> RowEncoder<'a> {
         }
         put_sized(body, |body| {
             if binary {
-                let place = body.len() + ELEMENT_TYPE_OFFSET_BYTES;
-                datum.write_binary(&column.sql_type, body);
-                if let Some(domain) = column.domain_array() {
-                    body[place..place + 4].copy_from_slice(&domain.oid.to_be_bytes());
-                }
+                column.write_binary(datum, body);
             } else {
                 datum.write_text(&column.sql_type, self.context, body);
             }

@@ -1,28 +1,29 @@
 //! COPY … TO STDOUT: rows to bytes.
 
+use crate::response::ResultColumn;
+use std::sync::Arc;
 use syntax::{CopyHeader, CopyKind, CopyOptions};
 use types::text::FormatContext;
-use types::{Datum, Result, SqlType};
+use types::{Datum, Result};
 
 pub const BINARY_HEADER: &[u8] = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0";
 pub const BINARY_TRAILER: &[u8] = &[0xff, 0xff];
 
 pub struct Encoder {
     options: CopyOptions,
-    names: Vec<String>,
-    types: Vec<SqlType>,
+    columns: Arc<[ResultColumn]>,
     force_quote: Vec<bool>,
     field: Vec<u8>,
 }
 
 impl Encoder {
-    pub fn new(options: CopyOptions, names: Vec<String>, types: Vec<SqlType>) -> Self {
-        let forced = |name: &String| options.force_quote_all || options.force_quote.contains(name);
-        let force_quote = names.iter().map(forced).collect();
+    pub fn new(options: CopyOptions, columns: Arc<[ResultColumn]>) -> Self {
+        let forced =
+            |it: &ResultColumn| options.force_quote_all || options.force_quote.contains(&it.name);
+        let force_quote = columns.iter().map(forced).collect();
         Encoder {
             options,
-            names,
-            types,
+            columns,
             force_quote,
             field: Vec::new(),
         }
@@ -37,9 +38,10 @@ impl Encoder {
         if self.options.kind == CopyKind::Binary {
             out.extend_from_slice(BINARY_HEADER);
         } else if self.options.header == CopyHeader::Present {
-            for index in 0..self.names.len() {
+            for index in 0..self.columns.len() {
                 self.field.clear();
-                self.field.extend_from_slice(self.names[index].as_bytes());
+                self.field
+                    .extend_from_slice(self.columns[index].name.as_bytes());
                 self.write_field(index, false, out);
             }
             out.push(b'\n');
@@ -60,7 +62,7 @@ impl Encoder {
                 out.extend_from_slice(self.options.null.as_bytes());
                 continue;
             }
-            datum.write_text(&self.types[index], ctx, &mut self.field);
+            datum.write_text(&self.columns[index].sql_type, ctx, &mut self.field);
             self.write_field(index, self.force_quote[index], out);
         }
         out.push(b'\n');
@@ -76,13 +78,13 @@ impl Encoder {
 
     fn binary_row(&mut self, row: &[Datum], out: &mut Vec<u8>) -> Result<()> {
         out.extend_from_slice(&(row.len() as i16).to_be_bytes());
-        for (datum, sql_type) in row.iter().zip(&self.types) {
+        for (datum, column) in row.iter().zip(self.columns.iter()) {
             if matches!(datum, Datum::Null) {
                 out.extend_from_slice(&(-1i32).to_be_bytes());
                 continue;
             }
             self.field.clear();
-            datum.write_binary(sql_type, &mut self.field);
+            column.write_binary(datum, &mut self.field);
             out.extend_from_slice(&(self.field.len() as i32).to_be_bytes());
             out.extend_from_slice(&self.field);
         }

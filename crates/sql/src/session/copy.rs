@@ -377,7 +377,11 @@ impl Session {
     /// Inserts all rows of a set, whose columns are the table's.
     pub(super) async fn insert_rows(&mut self, table: ObjectId, set: RowSet) -> Result<u64> {
         let catalog = self.catalog();
-        let table = catalog.table(table).cloned().ok_or_else(|| vanished("?"))?;
+        let mut table = catalog.table(table).cloned().ok_or_else(|| vanished("?"))?;
+        // As in PostgreSQL, domains do not check these values again, nor the NULLs that an outer join has put among them.
+        for column in &mut Arc::make_mut(&mut table).columns {
+            column.domain = None;
+        }
         let mut writer = self.table_writer(&catalog, &table, None)?;
         // A hidden column that the set does not have comes last.
         let given = table.live_columns().take(set.columns.len());
@@ -434,13 +438,8 @@ impl Session {
                 self.table_rows(prepared, table.oid).await?
             }
         };
-        let names = set
-            .columns
-            .iter()
-            .map(|column| column.name.clone())
-            .collect();
         let types: Vec<SqlType> = set.columns.iter().map(|c| c.sql_type.clone()).collect();
-        let encoder = Encoder::new(copy.options.clone(), names, types.clone());
+        let encoder = Encoder::new(copy.options.clone(), Arc::clone(&set.columns));
         let columns = types.len();
         let format_context = Arc::clone(self.format_context());
         let data = copy_stream(set, encoder, types, format_context, self.large_values());

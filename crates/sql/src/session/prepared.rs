@@ -531,7 +531,9 @@ pub(super) fn same_columns(a: Option<&[ResultColumn]>, b: Option<&[ResultColumn]
         a == b || (a.user_type().is_some() && a.user_type() == b.user_type() && a.same_base(b))
     };
     let same = |(a, b): (&ResultColumn, &ResultColumn)| {
-        a.name == b.name && same_type(&a.sql_type, &b.sql_type)
+        a.name == b.name
+            && same_type(&a.sql_type, &b.sql_type)
+            && a.domain_array() == b.domain_array()
     };
     std::ptr::eq(a, b) || (a.len() == b.len() && a.iter().zip(b).all(same))
 }
