@@ -284,6 +284,7 @@ fn find(name: &str, own: &Option<SqlType>) -> Option<Arc<AggregateUDF>> {
             let own = aggregates::resolve(name, std::slice::from_ref(argument), false);
             own.ok()?.map(|own| own.udaf)
         }
-        None => crate::query::aggregate_types::of_datafusion(name),
+        None => crate::query::aggregate_types::of_datafusion(name)
+            .or_else(|| aggregates::OfPairs::named(name)),
     }
 }

@@ -6,7 +6,7 @@
 
 use super::coerce::{numeric_of, numeric_shape};
 use super::overload::undefined_function;
-use crate::functions::aggregates::OwnAggregate;
+use crate::functions::aggregates::{OfPairs, OwnAggregate};
 use datafusion::functions_aggregate as df;
 use datafusion::logical_expr::AggregateUDF;
 use std::sync::Arc;
@@ -80,21 +80,10 @@ const OF_DATAFUSION: &[fn() -> Arc<AggregateUDF>] = &[
     df::bit_and_or_xor::bit_xor_udaf,
     df::bool_and_or::bool_and_udaf,
     df::bool_and_or::bool_or_udaf,
-    df::correlation::corr_udaf,
     df::count::count_udaf,
-    df::covariance::covar_pop_udaf,
-    df::covariance::covar_samp_udaf,
     df::first_last::first_value_udaf,
     df::min_max::max_udaf,
     df::min_max::min_udaf,
-    df::regr::regr_avgx_udaf,
-    df::regr::regr_avgy_udaf,
-    df::regr::regr_intercept_udaf,
-    df::regr::regr_r2_udaf,
-    df::regr::regr_slope_udaf,
-    df::regr::regr_sxx_udaf,
-    df::regr::regr_sxy_udaf,
-    df::regr::regr_syy_udaf,
     df::stddev::stddev_pop_udaf,
     df::stddev::stddev_udaf,
     df::sum::sum_udaf,
@@ -211,14 +200,11 @@ pub(crate) fn resolve(name: &str, types: &[SqlType], distinct: bool) -> Result<R
         }
         ("bit_and" | "bit_or" | "bit_xor", [ty]) if ty.is_integer() => same(named(name)?, ty),
         (_, [a, b]) if a.is_numeric() && b.is_numeric() => {
-            if !matches!(name, "corr" | "covar_pop" | "covar_samp") && !name.starts_with("regr_") {
-                return Err(missing());
-            }
-            // DataFusion's would overlook it.
+            let udaf = OfPairs::named(name).ok_or_else(missing)?;
             if distinct {
                 return Err(Error::unsupported(format!("DISTINCT in {name}")));
             }
-            float(named(name)?, 2)
+            float(udaf, 2)
         }
         _ if matches!(
             name,

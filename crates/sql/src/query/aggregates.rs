@@ -281,12 +281,13 @@ impl Binder<'_> {
             (name, _, Form::Window(_)) => crate::functions::aggregates::over_window(name, &types),
             _ => None,
         };
+        // Repeated values change no extreme, and DISTINCT would give it keys in the place of values.
+        let distinct = call.distinct && !matches!(call.name.as_str(), "min" | "max");
         let resolved = match own {
             Some(own) => own.into(),
-            None => resolve(&call.name, &types, call.distinct)?,
+            None => resolve(&call.name, &types, distinct)?,
         };
-        let expr =
-            self.aggregate_expr(resolved, arguments, call.distinct, filter, order_by, form)?;
+        let expr = self.aggregate_expr(resolved, arguments, distinct, filter, order_by, form)?;
         Ok(match plain {
             Some(plain) => expr.unordered(&plain),
             None => expr,

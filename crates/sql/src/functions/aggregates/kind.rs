@@ -35,6 +35,7 @@ pub(super) enum Kind {
     /// `string_agg`: each value but the first with its separator before it.
     Joined,
     Sum(FoldKind),
+    Xor,
 }
 
 /// A row of a group: the call's arguments.
@@ -146,6 +147,15 @@ impl Kind {
                     sum.add(value(row, 0)?)?;
                 }
                 sum.finish()
+            }
+            Kind::Xor => {
+                let values = rows.iter().filter_map(|row| row.first()?.as_i64());
+                let bits = values.fold(0, |all, it| all ^ it);
+                Ok(match returns {
+                    SqlType::Int2 => Datum::Int2(bits as i16),
+                    SqlType::Int4 => Datum::Int4(bits as i32),
+                    _ => Datum::Int8(bits),
+                })
             }
             Kind::CountPairs => Ok(Datum::Null),
         }

@@ -3,7 +3,7 @@
 //! There are two kinds. Some collect the rows of a group as datums (`collected`) and compute the
 //! result at the end (`kind`), so ORDER BY and DISTINCT inside a call are the same for all. Others
 //! keep a sum or a value (`folded`, `fold`): they are for types that DataFusion's own aggregates do
-//! not know, and work in moving frames too.
+//! not know, and work in moving frames too. `corr` and its kin stand apart (`pairs`).
 
 mod by_row;
 mod collected;
@@ -12,10 +12,12 @@ mod fold;
 mod folded;
 pub(crate) mod grouped;
 mod kind;
+mod pairs;
 mod percentiles;
 mod vectors;
 
 pub use by_row::{Accumulator, RowAggregate};
+pub use pairs::OfPairs;
 
 use crate::query::coerce::numeric_shape;
 use collected::Collected;
@@ -142,6 +144,10 @@ pub fn resolve(name: &str, arguments: &[SqlType], distinct: bool) -> Result<Opti
                 Some(_) => (Kind::RangeIntersection, vec![ty.clone()], ty.clone()),
                 None => return Ok(None),
             }
+        }
+        // Over groups, DataFusion's overlooks DISTINCT.
+        ("bit_xor", [ty]) if distinct && ty.is_integer() => {
+            (Kind::Xor, vec![ty.clone()], ty.clone())
         }
         ("regr_count", [_, _]) => (Kind::CountPairs, vec![T::Float8; 2], T::Int8),
         ("mode", [ty]) => (Kind::Mode, vec![plain(ty)], plain(ty)),
