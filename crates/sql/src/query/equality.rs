@@ -16,6 +16,7 @@
 use super::casts::CastUdf;
 use super::functions::FunctionUdf;
 use super::key_function::{is_keyed, is_keyed_field, sort_key};
+use super::local_frames::in_zone;
 use crate::walk::{Walk, WalkPlan};
 use datafusion::arrow::array::{Array, AsArray};
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
@@ -56,8 +57,8 @@ const ROWS: &str = "keyed rows";
 pub(crate) struct SqlEquality;
 
 impl AnalyzerRule for SqlEquality {
-    fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        plan.transform_up_throughout(|node| step(node).map(Transformed::yes))
+    fn analyze(&self, plan: LogicalPlan, options: &ConfigOptions) -> Result<LogicalPlan> {
+        plan.transform_up_throughout(|node| step(in_zone(node, options)?).map(Transformed::yes))
             .map(|done| done.data)
     }
 
@@ -468,6 +469,11 @@ fn measurable(key: Expr, schema: &DFSchema) -> Result<Expr> {
         DataType::BinaryView => {
             let decimal = SqlType::Numeric(Some(RANGE_DECIMAL));
             CastUdf::new(SqlType::Numeric(None), decimal, false).call(key)
+        }
+        // The distance gets the key's type, and would be rounded to its scale.
+        DataType::Decimal128(..) => {
+            let (precision, scale) = RANGE_DECIMAL;
+            cast(key, DataType::Decimal256(precision as u8, scale as i8))
         }
         DataType::Int16 | DataType::Int32 => cast(key, DataType::Int64),
         DataType::Float32 | DataType::Float64 => sort_key(cast(key, DataType::Float64)),

@@ -2,9 +2,11 @@
 //!
 //! DataFusion's frames have no holes. So such a call becomes a window function of our own, which is told each row's frame, cuts the
 //! hole out, and computes the original function over what is left. As in PostgreSQL, an aggregate begins anew for each row.
-//! The same function, without a hole, serves the aggregates that DataFusion has for no moving frame.
+//! The same function, without a hole, serves the aggregates that DataFusion has for no moving frame, and [`super::local_frames`].
 
 use super::errors::{external, from_datafusion};
+use super::local_frames::LocalFrame;
+use crate::functions::aggregates::OfPairs;
 use crate::walk::Walk;
 use datafusion::arrow::array::{ArrayRef, AsArray};
 use datafusion::arrow::compute::{filter, partition};
@@ -15,8 +17,8 @@ use datafusion::logical_expr::expr::WindowFunction;
 use datafusion::logical_expr::function::{PartitionEvaluatorArgs, WindowUDFFieldArgs};
 use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
 use datafusion::logical_expr::{
-    AggregateUDF, Expr, PartitionEvaluator, Signature, Volatility, WindowFunctionDefinition,
-    WindowUDF, WindowUDFImpl, lit,
+    Accumulator, AggregateUDF, Expr, PartitionEvaluator, Signature, Volatility, WindowFrame,
+    WindowFunctionDefinition, WindowUDF, WindowUDFImpl, lit,
 };
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::aggregate::{AggregateExprBuilder, AggregateFunctionExpr};
@@ -32,12 +34,8 @@ pub(super) fn excluding(expr: Expr, exclusion: FrameExclusion) -> Result<Expr> {
         let Expr::WindowFunction(mut call) = part else {
             return Ok(Transformed::no(part));
         };
-        let function = match (&call.fun, call.fun.name()) {
-            (WindowFunctionDefinition::AggregateUDF(it), _) => Function::Aggregate(Arc::clone(it)),
-            (_, "first_value") => Function::First,
-            (_, "last_value") => Function::Last,
-            (_, "nth_value") => Function::Nth,
-            _ => return Ok(Transformed::no(Expr::WindowFunction(call))),
+        let Some(function) = Function::of(&call) else {
+            return Ok(Transformed::no(Expr::WindowFunction(call)));
         };
         make_own(&mut call, function, Some(exclusion));
         Ok(Transformed::yes(Expr::WindowFunction(call)))
@@ -45,11 +43,19 @@ pub(super) fn excluding(expr: Expr, exclusion: FrameExclusion) -> Result<Expr> {
     changed.map(|it| it.data).map_err(from_datafusion)
 }
 
-/// Whether the aggregate cannot give back the rows that leave a frame.
+/// Whether the aggregate cannot give back the rows that leave a frame. `bit_xor` would be 0 once only NULLs are left.
 pub(super) fn only_adds(aggregate: &AggregateUDF) -> bool {
-    let of_datafusion = ["bit_and", "bit_or", "bool_and", "bool_or", "string_agg"];
+    let of_datafusion = [
+        "bit_and",
+        "bit_or",
+        "bit_xor",
+        "bool_and",
+        "bool_or",
+        "string_agg",
+    ];
     of_datafusion.contains(&aggregate.name())
         || crate::functions::aggregates::is_collected(aggregate)
+        || aggregate.inner().downcast_ref::<OfPairs>().is_some()
 }
 
 /// Makes such an aggregate begin anew for each row, if the start of its frame moves.
@@ -63,6 +69,22 @@ pub(super) fn let_move(call: &mut WindowFunction) {
     }
 }
 
+/// Puts such a frame in the place of a call's own. Functions that look at no frame stay as they are.
+pub(super) fn give_frame(call: &mut WindowFunction, frame: LocalFrame) {
+    if let Some(function) = Function::of(call) {
+        make_own(call, function, None);
+    }
+    if let WindowFunctionDefinition::WindowUDF(udf) = &mut call.fun
+        && let Some(own) = udf.inner().downcast_ref::<Excluding>()
+    {
+        *udf = Arc::new(WindowUDF::new_from_impl(Excluding {
+            frame: Some(frame),
+            ..own.clone()
+        }));
+        call.params.window_frame = WindowFrame::new(None);
+    }
+}
+
 fn make_own(call: &mut WindowFunction, function: Function, exclusion: Option<FrameExclusion>) {
     let WindowFunction { fun, params } = call;
     let own = Excluding {
@@ -73,6 +95,7 @@ fn make_own(call: &mut WindowFunction, function: Function, exclusion: Option<Fra
         signature: Signature::user_defined(Volatility::Immutable),
         function,
         exclusion,
+        frame: None,
     };
     *fun = WindowFunctionDefinition::WindowUDF(Arc::new(WindowUDF::new_from_impl(own)));
     params
@@ -88,13 +111,27 @@ enum Function {
     Nth,
 }
 
+impl Function {
+    /// `None`: it looks at no frame, or is our own already.
+    fn of(call: &WindowFunction) -> Option<Function> {
+        Some(match (&call.fun, call.fun.name()) {
+            (WindowFunctionDefinition::AggregateUDF(it), _) => Function::Aggregate(Arc::clone(it)),
+            (_, "first_value") => Function::First,
+            (_, "last_value") => Function::Last,
+            (_, "nth_value") => Function::Nth,
+            _ => return None,
+        })
+    }
+}
+
 /// Its arguments are those of the function, and then the call's FILTER.
-#[derive(Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Excluding {
     name: String,
     signature: Signature,
     function: Function,
     exclusion: Option<FrameExclusion>,
+    frame: Option<LocalFrame>,
 }
 
 impl WindowUDFImpl for Excluding {
@@ -147,7 +184,16 @@ impl WindowUDFImpl for Excluding {
             }
             _ => None,
         };
+        let state = match (&aggregate, &self.frame, self.exclusion) {
+            (Some(it), Some(frame), None) if !frame.moves() => Some(it.create_accumulator()?),
+            (Some(it), Some(_), None) if !only_adds(it.fun()) => {
+                it.create_sliding_accumulator().ok()
+            }
+            _ => None,
+        };
         Ok(Box::new(Evaluator {
+            frame: self.frame.clone().map(|it| (it, 0..0)),
+            running: state.map(|it| (it, 0..0)),
             function: self.function.clone(),
             exclusion: self.exclusion,
             aggregate,
@@ -164,6 +210,10 @@ struct Evaluator {
     function: Function,
     exclusion: Option<FrameExclusion>,
     aggregate: Option<AggregateFunctionExpr>,
+    /// With its rows for the row before.
+    frame: Option<(LocalFrame, Range<usize>)>,
+    /// The state of an aggregate that need not begin anew, and the rows that it has.
+    running: Option<(Box<dyn Accumulator>, Range<usize>)>,
     /// How many the function has.
     arguments: usize,
     row: usize,
@@ -203,17 +253,33 @@ impl PartitionEvaluator for Evaluator {
                 false => partition(keys)?.ranges(),
             };
         }
-        let (parts, row) = (self.remaining(frame), self.row);
+        let mut frame = frame.clone();
+        if let (Some((local, rows)), [key]) = (&mut self.frame, keys) {
+            *rows = local.of_row(key.as_primitive(), self.row, rows)?;
+            frame = rows.start..rows.end.max(rows.start);
+        }
+        let (parts, row) = (self.remaining(&frame), self.row);
         self.row += 1;
+        let counted = |part: &Range<usize>| {
+            let counts = counts.slice(part.start, part.len());
+            let of =
+                |all: &ArrayRef| filter(&all.slice(part.start, part.len()), counts.as_boolean());
+            arguments.iter().map(of).collect::<Result<Vec<_>, _>>()
+        };
+        if let Some((state, held)) = self.running.as_mut().filter(|_| !frame.is_empty()) {
+            if held.end < frame.end {
+                state.update_batch(&counted(&(held.end..frame.end))?)?;
+            }
+            if held.start < frame.start {
+                state.retract_batch(&counted(&(held.start..frame.start))?)?;
+            }
+            *held = frame;
+            return state.evaluate();
+        }
         if let Some(aggregate) = &self.aggregate {
             let mut state = aggregate.create_accumulator()?;
             for part in parts.iter().filter(|it| it.start < it.end) {
-                let counts = counts.slice(part.start, part.len());
-                let counted = |all: &ArrayRef| {
-                    filter(&all.slice(part.start, part.len()), counts.as_boolean())
-                };
-                let batch = arguments.iter().map(counted);
-                state.update_batch(&batch.collect::<Result<Vec<_>, _>>()?)?;
+                state.update_batch(&counted(part)?)?;
             }
             return state.evaluate();
         }

@@ -94,6 +94,7 @@ pub(crate) mod kernels;
 pub(crate) mod key_function;
 pub(crate) mod limit;
 pub(crate) mod literals;
+mod local_frames;
 mod locking;
 pub(crate) mod locking_calls;
 pub(crate) mod made_ranges;

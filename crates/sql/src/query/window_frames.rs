@@ -11,7 +11,7 @@ use datafusion::common::DFSchema;
 use datafusion::logical_expr::{Expr, WindowFrame, WindowFrameBound, WindowFrameUnits};
 use datafusion::scalar::ScalarValue;
 use sqlparser::ast;
-use types::{Datum, Error, Result, SqlState, SqlType};
+use types::{Datum, Error, Interval, Result, SqlState, SqlType};
 
 impl Binder<'_> {
     pub(super) fn frame(
@@ -89,13 +89,13 @@ impl Binder<'_> {
                 typed = inner;
             }
         }
+        if measured.is_some() && !measures(&typed.ty, &key) {
+            let (key, offset) = (key.bare_name(), typed.ty.bare_name());
+            return Err(Error::unsupported(format!(
+                "RANGE over type {key} with an offset of type {offset}"
+            )));
+        }
         if typed.ty.is_numeric() && !typed.ty.is_integer() && key.is_integer() {
-            if measured.is_some() {
-                let (key, offset) = (key.bare_name(), typed.ty.bare_name());
-                return Err(Error::unsupported(format!(
-                    "RANGE over type {key} with an offset of type {offset}"
-                )));
-            }
             typed = self.coerce(typed, &SqlType::Int8, true)?;
         }
         let value = match super::binder::constant(&typed) {
@@ -144,6 +144,28 @@ impl Binder<'_> {
         calls.ok_or_else(unsupported)?.lock().needs_values = true;
         Ok(None)
     }
+}
+
+/// Whether distances between keys can be of this type.
+fn measures(offset: &SqlType, key: &SqlType) -> bool {
+    use SqlType as T;
+    match key {
+        T::Date | T::Time(_) | T::Timestamp(_) | T::TimestampTz(_) => {
+            matches!(offset, T::Interval(_))
+        }
+        _ if key.is_integer() => offset.is_integer(),
+        _ => key.is_numeric() && offset.is_numeric(),
+    }
+}
+
+/// An offset that [`Binder::offset_text`] has written of an interval.
+pub(super) fn interval_of(text: &str) -> Option<Interval> {
+    let mut numbers = text.split(' ').step_by(2);
+    Some(Interval {
+        months: numbers.next()?.parse().ok()?,
+        days: numbers.next()?.parse().ok()?,
+        micros: numbers.next()?.parse().ok()?,
+    })
 }
 
 /// `None`: UNBOUNDED.

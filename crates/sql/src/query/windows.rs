@@ -9,6 +9,7 @@ use super::expressions::Site;
 use super::names::fold;
 use super::overload::undefined_function;
 use super::scope::Typed;
+use crate::walk::Walk;
 use datafusion::functions_window as dfw;
 use datafusion::logical_expr::expr::{
     Case, NullTreatment, Sort, WindowFunction, WindowFunctionParams,
@@ -175,9 +176,14 @@ impl Binder<'_> {
             ("lag" | "lead", 1..=3) | ("first_value" | "last_value", 1) | ("nth_value", 2) => {
                 let mut arguments = arguments.into_iter();
                 let value = arguments.next().ok_or_else(missing)?;
-                let mut value = self.settle(value)?;
                 let offset = arguments.next();
                 let default = arguments.next();
+                let mut value = match &default {
+                    Some(default) if value.is_unknown() && !default.is_unknown() => {
+                        self.coerce(value, &default.ty.without_typmod(), false)?
+                    }
+                    _ => self.settle(value)?,
+                };
                 if let Some(default) = &default {
                     // Both are of one type, which may be wider than the value's.
                     let common = common_type([&value.ty, &default.ty], name)?;
@@ -219,6 +225,7 @@ impl Binder<'_> {
                 return Err(undefined_window(&name));
             }
             let base = self.named_window(&name)?;
+            check_copy(&spec, &base, &name)?;
             (spec.window_name, spec.partition_by) = (base.window_name, base.partition_by);
             if spec.order_by.is_empty() {
                 spec.order_by = base.order_by;
@@ -226,7 +233,6 @@ impl Binder<'_> {
         }
         let inner = Site {
             windows: false,
-            sets: false,
             ..*site
         };
         let mut partition_by = Vec::new();
@@ -267,6 +273,20 @@ impl Binder<'_> {
     }
 }
 
+/// A window may only add to its base, and the frame is its own.
+fn check_copy(own: &ast::WindowSpec, base: &ast::WindowSpec, name: &str) -> Result<()> {
+    let message = if !own.partition_by.is_empty() {
+        format!("cannot override PARTITION BY clause of window \"{name}\"")
+    } else if !own.order_by.is_empty() && !base.order_by.is_empty() {
+        format!("cannot override ORDER BY clause of window \"{name}\"")
+    } else if base.window_frame.is_some() {
+        format!("cannot copy window \"{name}\" because it has a frame clause")
+    } else {
+        return Ok(());
+    };
+    Err(Error::new(SqlState::WINDOWING_ERROR, message))
+}
+
 fn undefined_window(name: &str) -> Error {
     Error::new(
         SqlState::UNDEFINED_OBJECT,
@@ -279,6 +299,9 @@ fn is_computed_by_row(argument: &Expr) -> bool {
     argument.any_column_refs()
         || argument.is_volatile()
         || super::nested::contains_subquery(argument)
+        || argument
+            .exists(|it| Ok(matches!(it, Expr::AggregateFunction(_))))
+            .unwrap_or(true)
 }
 
 fn window_udf(name: &str) -> Option<Arc<WindowUDF>> {
