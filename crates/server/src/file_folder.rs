@@ -7,13 +7,13 @@
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt};
-use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, openat, renameat, statat, unlinkat};
+use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, Stat, openat, renameat, statat, unlinkat};
 use rustix::io::Errno;
 use sql::files::{FileFolder, FileStatus, Pieces, UNDEFINED_FILE};
 use std::ffi::OsString;
-use std::fs::File;
+use std::fs::{File, Permissions};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use types::{Error, Result, SqlState};
@@ -22,9 +22,8 @@ use types::{Error, Result, SqlState};
 const PIECE_BYTES: usize = 1 << 20;
 /// Names of one folder that are listed: some ten MiB.
 const MAX_NAMES: usize = 1 << 18;
-const TO_READ: OFlags = (OFlags::RDONLY.union(OFlags::NOFOLLOW))
-    .union(OFlags::NONBLOCK)
-    .union(OFlags::CLOEXEC);
+/// Reading for all, and writing for the owner, as PostgreSQL makes its files.
+const NEW_FILE_MODE: Mode = Mode::from_bits_truncate(0o644);
 
 /// See the module.
 pub struct Folder {
@@ -67,7 +66,9 @@ impl Folder {
                     .hint(format!("Name a file in \"{folder}\", without \"..\".")))
             }
         };
-        within.unwrap_or(given).components().map(name).collect()
+        let folder_only = path.ends_with('/').then_some(Component::CurDir);
+        let parts = within.unwrap_or(given).components().chain(folder_only);
+        parts.map(name).collect()
     }
 
     /// Does something with the entry of a path, on a thread that may block.
@@ -84,7 +85,7 @@ impl Folder {
                 name: ".".into(),
             };
             for name in names {
-                let parent = entry.open(&[FileType::Directory])?;
+                let parent = entry.open(FileType::Directory, OFlags::RDONLY)?;
                 entry = Entry { parent, name };
             }
             act(entry)
@@ -95,10 +96,10 @@ impl Folder {
 
 impl Entry {
     /// Fails unless it is of one of these kinds.
-    fn require(&self, kinds: &[FileType]) -> io::Result<()> {
+    fn status(&self, kinds: &[FileType]) -> io::Result<Stat> {
         let status = statat(&self.parent, &self.name, AtFlags::SYMLINK_NOFOLLOW)?;
         match FileType::from_raw_mode(status.st_mode) {
-            kind if kinds.contains(&kind) => Ok(()),
+            kind if kinds.contains(&kind) => Ok(status),
             FileType::Symlink => Err(io::Error::new(
                 ErrorKind::PermissionDenied,
                 "symbolic links are not followed",
@@ -112,10 +113,11 @@ impl Entry {
         }
     }
 
-    fn open(&self, kinds: &[FileType]) -> io::Result<File> {
-        self.require(kinds)?;
-        // The flags hold against what has taken its place since.
-        Ok(openat(&self.parent, &self.name, TO_READ, Mode::empty())?.into())
+    fn open(&self, kind: FileType, access: OFlags) -> io::Result<File> {
+        self.status(&[kind])?;
+        // Against a link or a pipe that has taken its place since.
+        let flags = access | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        Ok(openat(&self.parent, &self.name, flags, Mode::empty())?.into())
     }
 }
 
@@ -127,18 +129,24 @@ struct Draft {
 }
 
 impl Draft {
+    /// An earlier file must be writable, and passes its owner, group and mode on as far as the system allows.
     fn create(target: Entry) -> io::Result<Draft> {
-        let mode = match target.open(&[FileType::RegularFile]) {
-            Ok(earlier) => Mode::from_bits_truncate(earlier.metadata()?.mode() as _),
-            Err(error) if error.kind() == ErrorKind::NotFound => Mode::all(),
+        let (earlier, mode) = match target.open(FileType::RegularFile, OFlags::WRONLY) {
+            Ok(earlier) => (Some(earlier.metadata()?), Mode::empty()),
+            Err(error) if error.kind() == ErrorKind::NotFound => (None, NEW_FILE_MODE),
             Err(error) => return Err(error),
         };
-        // No more than PostgreSQL allows, and than an earlier file did.
-        let mode = mode & (Mode::RUSR | Mode::WUSR | Mode::RGRP | Mode::ROTH);
         let name = format!(".phantomdb-{:016x}", rand::random::<u64>());
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         let file = openat(&target.parent, &name, flags, mode)?.into();
-        Ok(Draft { target, name, file })
+        let draft = Draft { target, name, file };
+        if let Some(earlier) = earlier {
+            let _ = fchown(&draft.file, Some(earlier.uid()), None);
+            // Another group does not get the rights of the earlier one.
+            let kept = fchown(&draft.file, None, Some(earlier.gid())).map_or(0o606, |()| 0o666);
+            (draft.file).set_permissions(Permissions::from_mode(earlier.mode() & kept))?;
+        }
+        Ok(draft)
     }
 
     fn finish(&self) -> io::Result<()> {
@@ -157,7 +165,7 @@ impl FileFolder for Folder {
     fn read<'a>(&'a self, path: &'a str, offset: u64) -> BoxFuture<'a, Result<Pieces<'static>>> {
         Box::pin(async move {
             let open = move |entry: Entry| {
-                let mut file = entry.open(&[FileType::RegularFile])?;
+                let mut file = entry.open(FileType::RegularFile, OFlags::RDONLY)?;
                 file.seek(SeekFrom::Start(offset)).map(|_| file)
             };
             let file = self.at("read", path, open).await?;
@@ -184,7 +192,7 @@ impl FileFolder for Folder {
     fn list<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Vec<String>>> {
         Box::pin(self.at("list", path, |entry| {
             let mut names = Vec::new();
-            for found in Dir::new(entry.open(&[FileType::Directory])?)? {
+            for found in Dir::new(entry.open(FileType::Directory, OFlags::RDONLY)?)? {
                 if names.len() == MAX_NAMES {
                     return Err(io::Error::other(format!(
                         "it has more than {MAX_NAMES} names"
@@ -199,15 +207,13 @@ impl FileFolder for Folder {
 
     fn status<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<FileStatus>> {
         Box::pin(self.at("open", path, |entry| {
-            let status = entry
-                .open(&[FileType::RegularFile, FileType::Directory])?
-                .metadata()?;
+            let status = entry.status(&[FileType::RegularFile, FileType::Directory])?;
             Ok(FileStatus {
-                bytes: status.len(),
-                accessed: status.atime(),
-                modified: status.mtime(),
-                changed: status.ctime(),
-                is_folder: status.is_dir(),
+                bytes: status.st_size as u64,
+                accessed: status.st_atime,
+                modified: status.st_mtime,
+                changed: status.st_ctime,
+                is_folder: FileType::from_raw_mode(status.st_mode) == FileType::Directory,
             })
         }))
     }

@@ -190,6 +190,7 @@ async fn no_text_makes_a_reading_request_write() {
         "ALTER ROLE phantom PASSWORD 'x'",
         "SELECT phantom.drain_node(1)",
         "SELECT pg_drop_replication_slot('s')",
+        "COPY t TO 'file'",
         format!("SELECT pg_terminate_backend({pid})").as_str(),
     ] {
         let answer = ask(&node, &headers, json!({"sql": sql})).json();

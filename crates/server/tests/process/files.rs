@@ -1,8 +1,8 @@
 //! Files on the server: COPY and functions, within the folder of `--file-dir`.
 
 use crate::node::{Node, eventually, start, state};
-use std::fs;
-use std::os::unix::fs::symlink;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use tokio_postgres::{Client, SimpleQueryMessage};
 
@@ -52,12 +52,17 @@ async fn copy_loads_and_exports_files_also_in_routines() {
     )
     .expect("a file");
     fs::write(files.join("bad.csv"), "3,Turin\nfour,Lund\n").expect("a file");
+    let exported = files.join("out.csv");
+    fs::write(&exported, "").expect("a file");
+    fs::set_permissions(&exported, Permissions::from_mode(0o660)).expect("a mode");
     let folder = files.display();
     let script = format!(
         "CREATE TABLE towns (id int PRIMARY KEY, name text); CREATE TABLE twins (LIKE towns) -> 0
          COPY towns FROM '{folder}/towns.csv' CSV HEADER -> 2
          COPY towns FROM 'bad.csv' CSV -> 22P02
          COPY towns FROM 'none.csv' -> 58P01
+         COPY towns FROM 'towns.csv/' -> 42809
+         COPY towns FROM 'out.csv' (FORMAT binary) -> 22P04
          BEGIN; COPY twins FROM 'towns.csv' CSV HEADER; ROLLBACK; SELECT count(*) FROM twins -> 0
          COPY towns TO 'out.csv' CSV -> 2
          COPY (SELECT 1 / (id - 2) FROM towns) TO 'out.csv' -> 22012
@@ -75,9 +80,25 @@ async fn copy_loads_and_exports_files_also_in_routines() {
     let text = |name| fs::read_to_string(files.join(name)).expect(name);
     assert_eq!(text("out.csv"), "1,Ghent\n2,\"Bath, Avon\"\n");
     assert_eq!(text("names"), "Ghent\nBath, Avon\n");
+    let mode = fs::metadata(exported).expect("a file").permissions().mode();
+    assert_eq!(mode & 0o777, 0o660);
     eventually("the failed export leaves no file", || {
         (fs::read_dir(&files).expect("a folder").count() == 5).then_some(())
     });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_statement_is_tried_again_after_reading_a_file_but_not_after_writing_one() {
+    let home = tempfile::tempdir().expect("a folder");
+    let (node, files) = with_files(home.path());
+    fs::write(files.join("inbox"), "1\n2\n").expect("a file");
+    let script = "CREATE TABLE mail (n int); CREATE SEQUENCE tries -> 0
+        CREATE PROCEDURE fail_every_other_time() LANGUAGE plpgsql AS $$ BEGIN \
+          IF nextval('tries') % 2 = 1 THEN RAISE serialization_failure; END IF; END $$ -> 0
+        DO $$ BEGIN COPY mail FROM 'inbox'; CALL fail_every_other_time(); END $$ -> 0
+        SELECT count(*) FROM mail -> 2
+        DO $$ BEGIN COPY mail FROM 'inbox'; COPY (SELECT WHERE false) TO 'inbox'; CALL fail_every_other_time(); END $$ -> 40001";
+    play(&node.connect().await, script).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

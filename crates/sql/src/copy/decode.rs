@@ -124,6 +124,9 @@ impl Decoder {
         loop {
             fields.clear();
             if self.finished || self.at >= self.buffer.len() {
+                if self.ended && !self.started && self.options.kind == CopyKind::Binary {
+                    return Err(no_signature());
+                }
                 return Ok(false);
             }
             if self.buffer.len() - self.at > MAX_RECORD_BYTES {
@@ -219,7 +222,7 @@ impl Decoder {
                 return self.incomplete();
             };
             if !header.starts_with(BINARY_SIGNATURE) {
-                return Err(bad_format("COPY file signature not recognized"));
+                return Err(no_signature());
             }
             let extension = be_u32(&header[BINARY_SIGNATURE.len() + 4..]) as usize;
             let length = BINARY_SIGNATURE.len() + 8 + extension;
@@ -277,6 +280,10 @@ impl Decoder {
 
 fn be_u32(bytes: &[u8]) -> u32 {
     u32::from_be_bytes([bytes[0], bytes[1], bytes[2], bytes[3]])
+}
+
+fn no_signature() -> Error {
+    bad_format("COPY file signature not recognized")
 }
 
 fn bad_format(message: &str) -> Error {

@@ -6,13 +6,14 @@ use crate::files::{FileAccess, FileFolder, FileStatus, UNDEFINED_FILE};
 use crate::routines::Callee;
 use futures::TryStreamExt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use types::{Array, Datum, Error, Result, SqlState, SqlType};
 
 /// The longest value.
 const MAX_READ_BYTES: u64 = 0x3fff_fffb;
 
 impl Session {
-    /// 42501 for a role without the privilege; 0A000 on a node without a folder.
+    /// 42501 for a role without the privilege; 25006 for a write of a session that only reads; 0A000 on a node without a folder.
     pub(super) fn file_folder(&mut self, access: FileAccess) -> Result<Arc<dyn FileFolder>> {
         const HINT: &str = "psql's \\copy reads and writes files at the client, for any role.";
         let (role, verb) = match access {
@@ -25,6 +26,11 @@ impl Session {
             let detail = format!("Only roles with privileges of the \"{role}\" role may do so.");
             let error = denied(format!("permission denied to {verb} a file on the server"));
             return Err(error.detail(detail).hint(HINT));
+        }
+        if let FileAccess::Write = access {
+            self.shared.refuse_if_only_reading("write a file")?;
+            // Another try might read what this one has written.
+            self.shared.is_unrepeatable.store(true, Ordering::Relaxed);
         }
         self.instance.file_folder.get().cloned().ok_or_else(|| {
             let message = "this node has no folder for files on the server";

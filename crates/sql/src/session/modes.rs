@@ -105,7 +105,7 @@ impl SessionShared {
 
 impl Session {
     /// All transactions that begin from now on are read-only, whatever statements and settings say. Nor does the session
-    /// signal others or change replication slots. There is no way back.
+    /// signal others, change replication slots or write files. There is no way back.
     pub fn forbid_writes(&mut self) {
         self.shared.only_reads.store(true, Ordering::Relaxed);
     }
