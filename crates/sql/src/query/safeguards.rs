@@ -9,6 +9,8 @@
 //! - below the ordered build side of a hash join, whose order it would take to hold among rows that the probe side's order leaves
 //!   equal. That is so only for the partners of one row, and only in memory;
 //! - above LIMIT and OFFSET, below which it would move a sort, or a limit without the rows that are skipped;
+//! - below a sort of partitions that each have a constant, as the parts of a union do. It would not sort them by that, and under a
+//!   LIMIT drop the rows of one that tie with those of another in the keys that are left;
 //! - below a window that collects values or cannot give any back, which it would compute backwards to spare a sort.
 //!
 //! Besides, a filter computes a term with calls only for the rows that the terms before it leave open, as in `a <> 0 AND 10 / a > 1`,
@@ -27,7 +29,8 @@ use datafusion::physical_expr::window::{
     PlainAggregateWindowExpr, SlidingAggregateWindowExpr, WindowExpr,
 };
 use datafusion::physical_expr::{
-    EquivalenceProperties, PhysicalExpr, ScalarFunctionExpr, conjunction, split_conjunction,
+    AcrossPartitions, ConstExpr, EquivalenceProperties, PhysicalExpr, ScalarFunctionExpr,
+    conjunction, split_conjunction,
 };
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
@@ -155,6 +158,7 @@ fn guarded(step: Step, has_sorts: bool) -> Result<Transformed<Step>> {
     let collects = windows_of(&step).iter().any(collects);
     let is_hidden = |at: usize, input: &Step| {
         collects
+            || (step.is::<SortExec>() || will_sort(&step)) && has_several_constants(input)
             || gets_nulls(&step, at) && !input.equivalence_properties().constants().is_empty()
             || at == 0 && appends_order(&step, input)
             || at == 1 && forgets_constants(&step, input)
@@ -194,6 +198,17 @@ fn appends_order(step: &Step, build: &Step) -> bool {
 
 fn will_sort(step: &Step) -> bool {
     step.required_input_ordering().iter().any(Option::is_some)
+}
+
+/// Whether a column is constant only within each of several partitions.
+fn has_several_constants(step: &Step) -> bool {
+    let differs = |it: &ConstExpr| it.across_partitions == AcrossPartitions::Heterogeneous;
+    step.output_partitioning().partition_count() > 1
+        && step
+            .equivalence_properties()
+            .constants()
+            .iter()
+            .any(differs)
 }
 
 /// Of its right input's constants a join keeps only those that a condition has compared with a literal.
