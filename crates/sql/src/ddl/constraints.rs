@@ -431,7 +431,7 @@ async fn referenced_table(
                 .catalog
                 .schema(table.schema)
                 .is_some_and(|own| own.name == *schema),
-            None => true,
+            None => d.path_finds(table),
         };
     if is_self {
         return Ok(table.clone());

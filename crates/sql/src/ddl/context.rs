@@ -592,6 +592,18 @@ impl DdlContext<'_> {
         )
     }
 
+    /// Whether the search path finds a table by its bare name. It need not be in the catalog yet.
+    pub(super) fn path_finds(&self, table: &Table) -> bool {
+        let path = self.rights().usable(&self.statement.settings.search_path);
+        let first = path
+            .iter()
+            .filter_map(|name| self.catalog.schema_by_name(self.database, name))
+            .find(|it| {
+                it.oid == table.schema || self.catalog.relation_in(it.oid, &table.name).is_some()
+            });
+        first.is_some_and(|it| it.oid == table.schema)
+    }
+
     /// A schema that is named and is not there.
     pub(super) fn missing_schema(&self, schema: Option<&str>) -> Option<Error> {
         let schema = schema?;
