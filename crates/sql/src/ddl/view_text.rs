@@ -245,10 +245,14 @@ pub(super) fn views_of_column(
     let name = &table.columns[position].name;
     let mut found = Vec::new();
     for view in views_over(d, table.oid) {
+        let mut query = syntax::query(&view.query)?;
+        if has_alias_for(d, &query, table, position) {
+            found.push(view);
+            continue;
+        }
         if !super::rename::uses_column(&view, table, name) {
             continue;
         }
-        let mut query = syntax::query(&view.query)?;
         let without = d
             .analyser
             .query(&probing(d, &view, table.oid, position, false), &query);
@@ -262,7 +266,43 @@ pub(super) fn views_of_column(
     Ok(found)
 }
 
-/// Finds what uses columns without their names: NATURAL joins, and aliases for the columns of a relation.
+/// Whether a list of aliases behind the table reaches the column. Such a list goes by places, which must stay what they are.
+fn has_alias_for(d: &DdlContext<'_>, query: &Query, table: &Table, position: usize) -> bool {
+    let Some(schema) = d.catalog.schema(table.schema) else {
+        return false;
+    };
+    let before = table.shown_columns().filter(|(at, _)| *at < position);
+    let mut search = AliasList {
+        relation: [&schema.name, &table.name],
+        longer_than: before.count(),
+    };
+    syntax::walk::visit(query, &mut search).is_break()
+}
+
+struct AliasList<'a> {
+    relation: [&'a str; 2],
+    longer_than: usize,
+}
+
+impl ast::Visitor for AliasList<'_> {
+    type Break = ();
+
+    fn pre_visit_table_factor(&mut self, factor: &ast::TableFactor) -> ControlFlow<()> {
+        match factor {
+            ast::TableFactor::Table {
+                name,
+                alias: Some(alias),
+                args: None,
+                ..
+            } if alias.columns.len() > self.longer_than && object_name(name) == self.relation => {
+                ControlFlow::Break(())
+            }
+            _ => ControlFlow::Continue(()),
+        }
+    }
+}
+
+/// Finds what uses columns without their names: NATURAL joins, and aliases for the columns of a WITH query.
 struct UnnamedUses;
 
 impl VisitorMut for UnnamedUses {
@@ -281,10 +321,13 @@ impl VisitorMut for UnnamedUses {
                 table_with_joins, ..
             } if is_natural(table_with_joins) => ControlFlow::Break(()),
             ast::TableFactor::Table {
+                name,
                 alias: Some(alias),
                 args: None,
                 ..
-            } if !alias.columns.is_empty() => ControlFlow::Break(()),
+            } if !alias.columns.is_empty() && object_name(name).len() == 1 => {
+                ControlFlow::Break(())
+            }
             _ => ControlFlow::Continue(()),
         }
     }
