@@ -38,7 +38,7 @@ pub(super) async fn create(
             format!("data type {name} has no default operator class for access method \"btree\"");
         return Err(Error::new(SqlState::UNDEFINED_OBJECT, message));
     }
-    let is_plain = match &subtype {
+    let is_plain = match subtype.without_array() {
         SqlType::Packed(own) => {
             own.kind().extension.is_none() && matches!(own.kind().category, 'D' | 'I')
         }
