@@ -66,7 +66,7 @@ pub use definition::unkept::unkept_clauses;
 pub use definition::{AlterSequence, ExtraStatement, LikeClause, RoleChange, TypeChange};
 pub use definition::{AttributeChange, ColumnChange, DomainChange, TableChange};
 pub use definition::{CheckClause, ExclusionClause, drops_concurrently, two_lists, without_period};
-pub use definition::{DatabaseOptions, PartitionBound, PartitionBy};
+pub use definition::{DatabaseOptions, PartitionBound, PartitionBy, restart_of};
 pub use expression::{FrameExclusion, SYMMETRIC, prefixed, readable, words, words_of};
 pub use expression::{function_of, is_variadic};
 pub use names::{KEPT, folded, place_of};

@@ -164,6 +164,7 @@ const NOT_WRITTEN: &[(&str, &str)] = &[
     ("TYPE text COLLATE", "the collation stands as USING"),
     ("TYPE varchar(20) COLLATE", "the same"),
     ("TYPE varchar(9) COLLATE", "the same"),
+    ("IDENTITY (RESTART", "stands as START in parentheses"),
     ("SEQUENCE NAME", "stands as a comment"),
     ("CREATE UNLOGGED", "stands as another dialect's word"),
     ("DROP INDEX CONCURRENTLY", "the same"),

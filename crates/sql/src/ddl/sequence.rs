@@ -173,6 +173,10 @@ pub(super) fn apply(sequence: &mut Sequence, options: &[SequenceOptions], new: b
     let (mut min, mut max) = (None, None);
     let (mut min_said, mut max_said) = (new, new);
     for option in options {
+        if let Some(value) = syntax::restart_of(option) {
+            sequence.restart = Some(integer(value)?);
+            continue;
+        }
         match option {
             SequenceOptions::IncrementBy(value, _) => {
                 sequence.increment = integer(value)?;
@@ -233,7 +237,11 @@ pub(super) fn apply(sequence: &mut Sequence, options: &[SequenceOptions], new: b
         }
         None => {}
     }
-    check_bounds(sequence, "START", sequence.start)
+    check_bounds(sequence, "START", sequence.start)?;
+    match sequence.restart {
+        Some(value) if new => check_bounds(sequence, "RESTART", value),
+        _ => Ok(()),
+    }
 }
 
 pub(super) fn check_bounds(sequence: &Sequence, label: &str, value: i64) -> Result<()> {

@@ -42,6 +42,7 @@ pub use extra::{
     TypeChange,
 };
 pub use partition::{PartitionBound, PartitionBy};
+pub use sequence::restart_of;
 pub use table::LikeClause;
 pub(crate) use table::select_into;
 pub use table_change::{ColumnChange, TableChange};

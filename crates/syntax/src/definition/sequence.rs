@@ -18,6 +18,14 @@ pub(super) struct SequenceParts {
     pub sequence_name: Option<ObjectName>,
 }
 
+/// The value of RESTART among the options of a new sequence. Trees have no such option, so it stands as START in parentheses.
+pub fn restart_of(option: &SequenceOptions) -> Option<&ast::Expr> {
+    match option {
+        SequenceOptions::StartWith(ast::Expr::Nested(value), _) => Some(value),
+        _ => None,
+    }
+}
+
 impl Parser<'_> {
     /// One option, if there is one.
     pub(super) fn sequence_part(&mut self, parts: &mut SequenceParts) -> Result<bool> {
@@ -40,10 +48,12 @@ impl Parser<'_> {
         } else if let Some(word) = self.eat_any(&[K::Logged, K::Unlogged]) {
             self.sequence_persistence(word == K::Unlogged);
             return Ok(true);
-        } else if self.at(K::Restart) {
-            return Err(
-                types::Error::unsupported("RESTART of a new sequence").hint("Use START WITH.")
-            );
+        } else if self.eat(K::Restart) {
+            let Some(value) = self.restart_value()? else {
+                return Ok(true);
+            };
+            let value = ast::Expr::value(ast::Value::Number(value.to_string(), false));
+            SequenceOptions::StartWith(ast::Expr::Nested(Box::new(value)), true)
         } else if self.eat(K::Increment) {
             let by = self.eat(K::By);
             SequenceOptions::IncrementBy(self.signed_number()?, by)
