@@ -1,7 +1,7 @@
 //! `pg_stat_activity`, `pg_stat_replication`, `pg_stat_ssl` and `pg_locks`: the sessions of all nodes.
 //!
 //! As in PostgreSQL, locks of rows are not listed. A session that waits for one is shown as waiting for the transaction that has
-//! it, which is what the usual queries for blocked sessions join on.
+//! it, which is what the usual queries for blocked sessions join on. Each open transaction also has the lock on its own virtual id.
 
 use super::VirtualTable;
 use super::definitions::RowBuilder;
@@ -216,14 +216,12 @@ fn pg_locks(ctx: &StatementContext, survey: &Survey) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_locks")?;
     let sessions = survey.by_holder();
     let mut add = |kind: &str, holder: u128, mode: &str, granted: bool, mut values: Values| {
-        let pid = sessions.get(&holder).map(|session| session.pid);
+        let session = sessions.get(&holder);
+        let own = session.map_or_else(|| format!("-1/{}", holder as u32), |it| virtual_id(it));
         values.extend([
             ("locktype", text(kind)),
-            ("pid", pid.map_or(Datum::Null, Datum::Int4)),
-            (
-                "virtualtransaction",
-                text(&format!("{}/{}", pid.unwrap_or(-1), holder as u32)),
-            ),
+            ("pid", session.map_or(Datum::Null, |it| Datum::Int4(it.pid))),
+            ("virtualtransaction", text(&own)),
             ("mode", text(mode)),
             ("granted", bool(granted)),
             ("fastpath", bool(false)),
@@ -298,5 +296,17 @@ fn pg_locks(ctx: &StatementContext, survey: &Survey) -> Result<Vec<Row>> {
             transaction(holder),
         )?;
     }
+    for session in &survey.sessions {
+        if matches!(session.activity.state, State::Active | State::InTransaction) {
+            let own = vec![("virtualxid", text(&virtual_id(session)))];
+            add("virtualxid", session.holder, "ExclusiveLock", true, own)?;
+        }
+    }
     Ok(out.rows)
+}
+
+/// The session, and a number that tells its transactions apart: 0 between them.
+fn virtual_id(session: &SessionLine) -> String {
+    let started_micros = session.activity.transaction_start.unwrap_or(0);
+    format!("{}/{}", session.pid, started_micros as u32)
 }
