@@ -106,6 +106,7 @@ pub(super) fn register(registry: &mut Registry) {
 ///
 /// Rows have timestamps, which do not wrap around. So nothing ever comes nearer to that, which is what an age tells monitors.
 pub(super) fn register_ages(registry: &mut Registry) {
+    const XMIN_HAS_NO_ORDER: &str = "Values of xmin tell transactions apart, and have no order.";
     let d = &mut Definitions::new(registry, Volatility::Stable);
     for signature in ["age(oid) int4", "mxid_age(oid) int4"] {
         d.strict(signature, |_, _| Ok(Datum::Int4(0)));
@@ -116,8 +117,13 @@ pub(super) fn register_ages(registry: &mut Registry) {
             Xid(number) if number <= Xid::FROZEN.0 => Ok(Datum::Int4(i32::MAX)),
             own if Some(own) == ctx.effects.own_id().and_then(|it| it.xmin()) => Ok(Datum::Int4(0)),
             _ => Err(types::Error::unsupported("the age of another transaction")
-                .detail("Values of xmin tell transactions apart, and have no order.")),
+                .detail(XMIN_HAS_NO_ORDER)),
         }
+    });
+    d.strict("xmin in order(variadic any) int8", |_, _| {
+        Err(types::Error::unsupported("comparing xmin by order")
+            .detail(XMIN_HAS_NO_ORDER)
+            .hint("To find changed rows, use logical replication, or a column that holds pg_current_xact_id()."))
     });
 }
 

@@ -226,7 +226,8 @@ impl<'p> Binder<'p> {
         if let Some(test) = self.compare_ctid(&left, operator, &right)? {
             return Ok(test);
         }
-        self.refuse_xmin_order(operator, [&left, &right])?;
+        left = self.refusing_xmin_order(operator, left)?;
+        right = self.refusing_xmin_order(operator, right)?;
         left = self.before_comparison(left, &right)?;
         right = self.before_comparison(right, &left)?;
         left = self.beside_varchar(left, &right.ty, &SqlType::Text)?;

@@ -1,5 +1,6 @@
 //! Tools find new rows by `xmin::text::bigint >= n`. Values of `xmin` have no order here (decision 41), so they would miss rows and not
 //! know it. The binder follows the system column through casts, arithmetic and the items of FROM, and refuses such a comparison.
+//! That happens at the first row, since migrations that copy a table in this way also run where it is still empty.
 
 use super::CastUdf;
 use super::binder::Binder;
@@ -7,22 +8,21 @@ use super::functions::FunctionUdf;
 use super::scope::Typed;
 use crate::catalog::xmin::XMIN;
 use datafusion::logical_expr::{Expr, LogicalPlan, Operator};
+use types::Result;
 use types::packed::xid::XID;
-use types::{Error, Result};
 
 impl Binder<'_> {
-    /// 0A000 if the comparison asks which `xmin` is the later one.
-    pub(super) fn refuse_xmin_order(&self, operator: Operator, sides: [&Typed; 2]) -> Result<()> {
+    /// A side of a comparison. If that asks which `xmin` is the later one, computing the side fails (0A000).
+    pub(super) fn refusing_xmin_order(&mut self, operator: Operator, side: Typed) -> Result<Typed> {
         use Operator::{Gt, GtEq, Lt, LtEq};
         let asks = matches!(operator, Lt | LtEq | Gt | GtEq)
             && (self.shows_xmin || !self.xmin_columns.is_empty())
-            && sides.iter().any(|side| self.is_xmin(&side.expr));
-        match asks {
-            true => Err(Error::unsupported("comparing xmin by order")
-                .detail("Values of xmin tell transactions apart, and have no order.")
-                .hint("To find changed rows, use logical replication, or a column that holds pg_current_xact_id().")),
-            false => Ok(()),
+            && self.is_xmin(&side.expr);
+        if !asks {
+            return Ok(side);
         }
+        let ty = side.ty.clone();
+        self.internal_call("xmin in order", vec![side], ty)
     }
 
     /// Whether this output of a query is made of an `xmin`.
