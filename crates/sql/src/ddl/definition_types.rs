@@ -6,6 +6,7 @@
 use super::DdlContext;
 use crate::catalog::descriptor::ObjectId;
 use crate::query::names::object_name;
+use crate::query::type_calls::called_type;
 use crate::query::type_names::{kept_name, sql_type};
 use sqlparser::ast::{
     ArrayElemTypeDef, DataType, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments,
@@ -110,7 +111,8 @@ impl VisitorMut for Binder<'_, '_> {
             }
             Expr::Function(call) => {
                 self.bind_configuration(call);
-                self.bind_function(&mut call.name)
+                self.bind_function(&mut call.name);
+                self.bind_called_type(call)
             }
             Expr::TypedString(typed) => self.bind(&mut typed.data_type),
             Expr::Collate { collation, .. } => {
@@ -196,6 +198,17 @@ impl Binder<'_, '_> {
         {
             let kept = kept_name(&range.name, range.oid);
             *name = vec![Ident::with_quote('"', kept.trim_matches('"'))].into();
+        }
+    }
+
+    /// The same for a cast that is written as a call.
+    fn bind_called_type(&self, call: &mut Function) {
+        let (d, path) = (self.d, &self.d.statement.settings.search_path);
+        if let Some((found, _)) = called_type(d.catalog, d.database, path, call)
+            && (d.catalog.routines(d.database)).all(|own| own.name != found.name)
+        {
+            let kept = kept_name(&found.name, found.oid);
+            call.name = vec![Ident::with_quote('"', kept.trim_matches('"'))].into();
         }
     }
 

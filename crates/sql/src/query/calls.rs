@@ -1,6 +1,6 @@
 //! Binding of function calls: special forms, registry functions, aggregates and window functions.
 
-use super::binder::{Binder, constant};
+use super::binder::{Binder, Bound, constant};
 use super::coerce::{CastContext, can_cast, numeric_of, numeric_shape};
 use super::expressions::Site;
 use super::functions::FunctionUdf;
@@ -146,6 +146,9 @@ impl Binder<'_> {
         if let Some(value) = self.extension_in_expression(function, site)? {
             return Ok(value);
         }
+        if let Some(value) = self.type_call(function, site)? {
+            return Ok(value);
+        }
         if let Some(value) = self.range_constructor(function, site)? {
             return Ok(value);
         }
@@ -281,7 +284,13 @@ impl Binder<'_> {
         let [left, right]: [Typed; 2] = arguments
             .try_into()
             .map_err(|_| Error::internal("NULLIF without two arguments"))?;
-        let left = super::in_order::for_copies(self.settle(left)?);
+        // As beside `=`, a literal or parameter without a type takes that of the other value.
+        let left = match right.ty.uncollated().without_typmod() {
+            SqlType::Unknown | SqlType::Varchar(_) => self.settle(left)?,
+            other if left.is_unknown() => self.coerce(left, &other, false)?,
+            _ => left,
+        };
+        let left = super::in_order::for_copies(left);
         let ty = nullif_type(&left.ty, &right.ty);
         let left = self.coerce(left, &ty, false)?;
         let equal = self.compare(left.clone(), Operator::Eq, right)?;
@@ -460,6 +469,11 @@ impl Binder<'_> {
 
     pub(super) fn array_subquery(&mut self, query: &ast::Query, site: &Site<'_>) -> Result<Typed> {
         let bound = self.expression_query(query, site.scope)?;
+        self.array_of_rows(query, bound)
+    }
+
+    /// The same for a query that is bound already.
+    pub(super) fn array_of_rows(&mut self, query: &ast::Query, bound: Bound) -> Result<Typed> {
         let bound = self.settle_unknowns(bound)?;
         let [column] = bound.columns.as_slice() else {
             return Err(Error::syntax("subquery must return only one column"));

@@ -161,6 +161,7 @@ pub(crate) mod system_columns;
 mod text_comparisons;
 pub(crate) mod text_order;
 mod traversal;
+pub(crate) mod type_calls;
 pub mod type_names;
 mod uniform_constants;
 mod union_order;

@@ -73,6 +73,7 @@ fn figure(expr: &ast::Expr) -> (Option<String>, u8) {
             Some((_, name)) => strong(name),
             None => (parts.last().map(fold), 2),
         },
+        Expr::QualifiedWildcard(relation, _) => (object_name(relation).pop(), 2),
         Expr::CompoundFieldAccess { root, access_chain } => {
             for access in access_chain.iter().rev() {
                 if let ast::AccessExpr::Dot(Expr::Identifier(identifier)) = access {

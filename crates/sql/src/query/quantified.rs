@@ -268,13 +268,23 @@ impl Binder<'_> {
         }
         if let ast::Expr::Subquery(query) = unnested(right) {
             let Some(operator) = is_comparison(op) else {
-                let symbol = super::operators::operator_symbol(op)?;
-                if !super::comparisons::is_pattern_operator(&symbol) {
-                    return Err(Error::unsupported(format!("{op} ANY or ALL of a subquery")));
-                }
                 let value = self.expr(left, site)?;
-                let patterns = self.array_subquery(query, site)?;
-                return self.matches_elements(value, patterns, &symbol, all);
+                let bound = self.expression_query(query, site.scope)?;
+                // Collected into one array, they could not be told apart.
+                if bound.columns.iter().any(|it| it.ty.is_array()) {
+                    let what = format!("{op} ANY or ALL of a subquery of arrays");
+                    return Err(Error::unsupported(what));
+                }
+                let list = self.array_of_rows(query, bound)?;
+                let element = list.ty.without_array().clone();
+                let tested = self.operator_on_elements(op, value, list, element, all);
+                return tested.map_err(|error| match error.state {
+                    SqlState::WRONG_OBJECT_TYPE => Error::new(
+                        SqlState::DATATYPE_MISMATCH,
+                        "row comparison operator must yield type boolean",
+                    ),
+                    _ => error,
+                });
             };
             match (operator, all) {
                 (Operator::Eq, false) => return self.in_subquery(left, query, false, site),
@@ -364,12 +374,7 @@ impl Binder<'_> {
             let list = self.coerce(list, &list_type, false)?;
             return self.array_comparison(value, operator, list, all);
         }
-        let symbol = super::operators::operator_symbol(op)?;
-        let is_path = types::packed::ltree::LTREE.is(&value.ty);
-        if super::comparisons::is_pattern_operator(&symbol) && !is_path {
-            return self.matches_elements(value, list, &symbol, all);
-        }
-        self.operator_on_elements(&symbol, value, list, element, all)
+        self.operator_on_elements(op, value, list, element, all)
     }
 
     /// `None`: the operator is none of a user's.
@@ -404,18 +409,23 @@ impl Binder<'_> {
         self.for_elements(&symbol, one, list, all).map(Some)
     }
 
-    /// `value op ANY | ALL (list)` with an operator of the registry.
+    /// `value op ANY | ALL (list)` with a pattern's operator, or one of the registry.
     fn operator_on_elements(
         &mut self,
-        symbol: &str,
+        op: &ast::BinaryOperator,
         value: Typed,
         list: Typed,
         element: SqlType,
         all: bool,
     ) -> Result<Typed> {
+        let symbol = super::operators::operator_symbol(op)?;
+        let is_path = types::packed::ltree::LTREE.is(&value.ty);
+        if super::comparisons::is_pattern_operator(&symbol) && !is_path {
+            return self.matches_elements(value, list, &symbol, all);
+        }
         let one = Typed::new(literal(&Datum::Null, &element)?, element);
-        let one = self.operator(symbol, value, one)?;
-        self.for_elements(symbol, one, list, all)
+        let one = self.operator(&symbol, value, one)?;
+        self.for_elements(&symbol, one, list, all)
     }
 
     /// The call for one element tells which operator is meant.

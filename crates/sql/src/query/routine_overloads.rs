@@ -1,9 +1,10 @@
 //! Which routine a call means, with arguments by position, by name, by default and in a variadic list (manual, section 10.3).
 
-use super::binder::Binder;
+use super::binder::{Binder, unnested};
 use super::expressions::Site;
 use super::names::{fold, object_name};
 use super::overload::undefined_function;
+use super::predicates::row_items;
 use super::scope::{Scope, Typed};
 use crate::catalog::descriptor::PG_CATALOG_OID;
 use crate::catalog::polymorphic::{Polymorphic, Shape, kind_of};
@@ -77,6 +78,7 @@ impl Binder<'_> {
         if routines.is_empty() {
             return Ok(None);
         }
+        self.expect_rows(&routines, list)?;
         let Some((passed, values)) = self.passed_arguments(list, site)? else {
             return Ok(None);
         };
@@ -192,6 +194,30 @@ impl Binder<'_> {
         }))
     }
 
+    /// Parameters in a `ROW(…)` among the arguments get the types of its fields, if all routines that take a row there take the same.
+    fn expect_rows(&mut self, routines: &[Arc<Routine>], list: &[ast::FunctionArg]) -> Result<()> {
+        for (number, argument) in list.iter().enumerate() {
+            let (how, ast::FunctionArgExpr::Expr(value)) = passing(argument) else {
+                continue;
+            };
+            if row_items(unnested(value)).is_none() {
+                continue;
+            }
+            let mut rows = routines.iter().filter_map(|routine| {
+                let passed = Vec::from_iter(list.iter().map(|it| passing(it).0));
+                let parameter = &routine.parameters[places(routine, &passed)?[number]];
+                match self.wanted(parameter.type_oid, is_element(parameter, &how), &[]) {
+                    Ok(ArgType::Exact(row @ SqlType::Composite(_))) => Some(row),
+                    _ => None,
+                }
+            });
+            if let Some(row) = rows.next().filter(|first| rows.all(|it| it == *first)) {
+                self.expect_fields(value, &row)?;
+            }
+        }
+        Ok(())
+    }
+
     /// `None`: the argument is `*`.
     fn passed_arguments(
         &mut self,
@@ -200,16 +226,7 @@ impl Binder<'_> {
     ) -> Result<Option<(Vec<Passed>, Vec<Typed>)>> {
         let (mut passed, mut values) = (Vec::new(), Vec::new());
         for argument in list {
-            let (how, value) = match argument {
-                ast::FunctionArg::Named { name, arg, .. } if syntax::is_variadic(name) => {
-                    (Passed::AsArray, arg)
-                }
-                ast::FunctionArg::Named { name, arg, .. } => (Passed::ByName(fold(name)), arg),
-                ast::FunctionArg::Unnamed(arg) | ast::FunctionArg::ExprNamed { arg, .. } => {
-                    (Passed::ByPosition, arg)
-                }
-            };
-            let ast::FunctionArgExpr::Expr(value) = value else {
+            let (how, ast::FunctionArgExpr::Expr(value)) = passing(argument) else {
                 return Ok(None);
             };
             let mut value = self.expr(value, site)?;
@@ -291,6 +308,18 @@ impl Binder<'_> {
 }
 
 /// Whether an argument is one of a variadic list.
+fn passing(argument: &ast::FunctionArg) -> (Passed, &ast::FunctionArgExpr) {
+    match argument {
+        ast::FunctionArg::Named { name, arg, .. } if syntax::is_variadic(name) => {
+            (Passed::AsArray, arg)
+        }
+        ast::FunctionArg::Named { name, arg, .. } => (Passed::ByName(fold(name)), arg),
+        ast::FunctionArg::Unnamed(arg) | ast::FunctionArg::ExprNamed { arg, .. } => {
+            (Passed::ByPosition, arg)
+        }
+    }
+}
+
 fn is_element(parameter: &Parameter, how: &Passed) -> bool {
     parameter.mode == Mode::Variadic && matches!(how, Passed::ByPosition)
 }

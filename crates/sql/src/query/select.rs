@@ -204,7 +204,15 @@ impl Binder<'_> {
                     .map_err(from_datafusion)?;
             }
         }
-        let windows = collect(all.iter(), |e| matches!(e, Expr::WindowFunction(_)));
+        // Sets in the keys of windows make the rows that those work on.
+        let windows = loop {
+            let windows = collect(all.iter(), |e| matches!(e, Expr::WindowFunction(_)));
+            let sets = collect(windows.iter(), is_innermost_set);
+            if sets.is_empty() {
+                break windows;
+            }
+            plan = self.unnest(plan, &sets, all.iter_mut())?;
+        };
         if !locks.is_empty() && !windows.is_empty() {
             return Err(Error::new(
                 SqlState::FEATURE_NOT_SUPPORTED,

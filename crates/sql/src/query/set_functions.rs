@@ -269,9 +269,9 @@ fn series_type(types: &[SqlType]) -> Option<SqlType> {
             .get(2)
             .is_none_or(|t| can_cast(t, to, CastContext::Implicit))
     };
-    if types.len() == 3 && ends.iter().any(T::is_datetime) || ends.iter().any(|t| t.is_datetime()) {
+    if matches!(types.get(2), Some(T::Interval(_))) || ends.iter().any(T::is_datetime) {
         let with_zone = ends.iter().any(|t| matches!(t, T::TimestampTz(_)));
-        // Dates alone resolve to timestamp with time zone, the preferred type.
+        // Dates alone, and ends without a type, resolve to timestamp with time zone, the preferred type.
         let without_zone = ends.iter().any(|t| matches!(t, T::Timestamp(_)));
         let to = if with_zone || !without_zone {
             T::TimestampTz(None)
