@@ -307,7 +307,6 @@ impl Binder<'_> {
     }
 }
 
-/// Whether an argument is one of a variadic list.
 fn passing(argument: &ast::FunctionArg) -> (Passed, &ast::FunctionArgExpr) {
     match argument {
         ast::FunctionArg::Named { name, arg, .. } if syntax::is_variadic(name) => {
@@ -320,6 +319,7 @@ fn passing(argument: &ast::FunctionArg) -> (Passed, &ast::FunctionArgExpr) {
     }
 }
 
+/// Whether an argument is one of a variadic list.
 fn is_element(parameter: &Parameter, how: &Passed) -> bool {
     parameter.mode == Mode::Variadic && matches!(how, Passed::ByPosition)
 }
