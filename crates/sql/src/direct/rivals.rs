@@ -3,7 +3,7 @@
 //! The form of `status = 'done' AND customer = 55` does not tell which finds fewer, and such statements of one table are not planned by
 //! [`crate::rows`]. So unless their path is plainly the best, it has *rivals*: other indexes that fit the condition, those that fit
 //! only with these parameters ([`super::folding`], [`super::implied`], [`super::derived`]), and one for each alternative of an OR.
-//! A path in the wanted order is read in pieces where it would pass over many [ties](super::ties).
+//! A path in the wanted order is read in pieces where it would pass over many ties (`super::ties`).
 
 use super::access::{AccessPath, Locator, OrderColumn, conjuncts, without};
 use super::choice::matching;
