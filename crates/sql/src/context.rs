@@ -413,6 +413,10 @@ pub trait SessionEffects: Send + Sync {
     fn next_uuid_ticks(&self, ticks: u64) -> u64 {
         ticks
     }
+    /// Where `setseed` leaves the session's generator.
+    fn seeded(&self) -> Option<&crate::functions::random::Seeded> {
+        None
+    }
     /// Who knows the cluster, if there is one.
     fn cluster(&self) -> Option<Arc<dyn ClusterStatus>> {
         None

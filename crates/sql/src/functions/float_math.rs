@@ -1,12 +1,8 @@
-//! Functions of `double precision`: rounding, powers, trigonometry, random numbers.
+//! Functions of `double precision`: rounding, powers, trigonometry.
 
 use super::define::*;
 use super::{Registry, Volatility};
-use crate::context::StatementContext;
-use types::{Datum, Error, Numeric, Result, SqlState};
-
-/// Bits of a double's fraction: random numbers are multiples of 2^-53.
-const FRACTION_BITS: u32 = 53;
+use types::{Datum, Error, Result, SqlState};
 
 pub(super) fn register(registry: &mut Registry) {
     let mut d = Definitions::new(registry, Volatility::Immutable);
@@ -16,8 +12,6 @@ pub(super) fn register(registry: &mut Registry) {
     degrees(&mut d);
     hyperbolic(&mut d);
     special(&mut d);
-    let mut d = Definitions::new(registry, Volatility::Volatile);
-    random(&mut d);
 }
 
 fn number(value: f64) -> Result<Datum> {
@@ -349,61 +343,4 @@ fn special(d: &mut Definitions<'_>) {
             result => number(result),
         }
     });
-}
-
-/// A random number in [0, 1).
-fn fraction(context: &StatementContext) -> f64 {
-    let bits = context.env.rng.next_u64() >> (u64::BITS - FRACTION_BITS);
-    bits as f64 / (1u64 << FRACTION_BITS) as f64
-}
-
-/// A random integer in `low..=high`.
-fn between(context: &StatementContext, low: i64, high: i64) -> Result<i64> {
-    if low > high {
-        return Err(invalid(
-            "lower bound must be less than or equal to upper bound",
-        ));
-    }
-    let span = u128::from(high.abs_diff(low)) + 1;
-    let step = (u128::from(context.env.rng.next_u64()) * span) >> u64::BITS;
-    Ok(low.wrapping_add(step as u64 as i64))
-}
-
-fn random(d: &mut Definitions<'_>) {
-    d.strict("random() float8", |context, _| number(fraction(context)));
-    d.strict("random(int4, int4) int4", |context, args| {
-        let value = between(context, int4(args, 0)?.into(), int4(args, 1)?.into())?;
-        Ok(Datum::Int4(value as i32))
-    });
-    d.strict("random(int8, int8) int8", |context, args| {
-        between(context, int8(args, 0)?, int8(args, 1)?).map(Datum::Int8)
-    });
-    d.strict("random(numeric, numeric) numeric", |context, args| {
-        let (low, high) = (numeric(args, 0)?, numeric(args, 1)?);
-        let scale = low.scale().max(high.scale());
-        let parts = low
-            .to_i128_at_scale(scale)
-            .zip(high.to_i128_at_scale(scale));
-        let narrow = parts.and_then(|(a, b)| i64::try_from(a).ok().zip(i64::try_from(b).ok()));
-        let Some((low, high)) = narrow else {
-            return Err(Error::unsupported("random over such wide bounds"));
-        };
-        let value = between(context, low, high)?;
-        Ok(Datum::Numeric(Numeric::from_i128(value.into(), scale)))
-    });
-    d.strict("random_normal() float8", |context, _| {
-        number(normal(context))
-    });
-    d.strict("random_normal(float8, float8) float8", |context, args| {
-        number(normal(context) * float8(args, 1)? + float8(args, 0)?)
-    });
-    d.strict("setseed(float8) void", |_, _| {
-        Err(Error::unsupported("setseed"))
-    });
-}
-
-/// A normally distributed number, by Box and Muller's method.
-fn normal(context: &StatementContext) -> f64 {
-    let radius = (-2.0 * (1.0 - fraction(context)).ln()).sqrt();
-    radius * (2.0 * std::f64::consts::PI * fraction(context)).cos()
 }

@@ -32,6 +32,7 @@ mod packed;
 mod partitions;
 pub mod pattern;
 pub(crate) mod quantified;
+pub(crate) mod random;
 mod records;
 mod regexp;
 mod server;
@@ -228,6 +229,7 @@ impl Registry {
         regexp::register(&mut registry);
         math::register(&mut registry);
         float_math::register(&mut registry);
+        random::register(&mut registry);
         datetime::register(&mut registry);
         formatting::register(&mut registry);
         hashes::register(&mut registry);

@@ -25,6 +25,7 @@ use super::nested_function::SingleRow;
 use super::scope::Typed;
 use super::statement::Statement;
 use super::subquery_calls::SubqueryCall;
+use crate::functions::random::follows_seed;
 use crate::functions::{ScalarFunction, Volatility};
 use crate::walk::{Walk, WalkPlan};
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -229,12 +230,17 @@ pub(super) async fn physical_plan(
     state: &SessionState,
 ) -> DfResult<Arc<dyn ExecutionPlan>> {
     super::nested::check_depth(&plan, 0)?;
-    let plan = match Statement::of(state.config().options()) {
-        Ok(context) => super::limit::with_constant_counts(plan, context)?,
-        Err(_) => plan,
+    let context = Statement::of(state.config().options()).ok();
+    let plan = match context {
+        Some(context) => super::limit::with_constant_counts(plan, context)?,
+        None => plan,
     };
     let plan = super::array_keys::as_columns(plan)?;
-    if !is_needed(&plan) {
+    // Several cores would deal the numbers of a seed out in another way each time.
+    let seeded = context.and_then(|it| it.effects.seeded());
+    let draws_by_seed =
+        seeded.is_some_and(|it| it.lock().is_some()) && plan_has_call(&plan, follows_seed);
+    if !is_needed(&plan) && !draws_by_seed {
         return optimised(&plan, state).await;
     }
     let mut one_core = state.clone();

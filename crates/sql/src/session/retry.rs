@@ -75,6 +75,7 @@ impl Session {
         self.shared.is_unrepeatable.store(false, Relaxed);
         let notices = self.notices.len();
         let mut taken = self.shared.taken.mark();
+        let seeded = self.shared.seeded.lock().clone();
         let mut retries = 0;
         loop {
             let mut answer = {
@@ -90,6 +91,7 @@ impl Session {
             }
             self.start_over();
             taken.repeat();
+            self.shared.seeded.lock().clone_from(&seeded);
             self.notices.truncate(notices);
             self.raised.lock().clear();
             Box::pin(self.rest_before(retries)).await?;

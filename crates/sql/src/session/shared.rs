@@ -10,6 +10,7 @@ use crate::catalog::Catalog;
 use crate::catalog::descriptor::ObjectId;
 use crate::cluster::{ClusterActions, ClusterStatus};
 use crate::context::{CancelToken, ExprSettings, SessionEffects};
+use crate::functions::random::Seeded;
 use crate::instance::Instance;
 use crate::monitor::Use;
 use crate::monitor::tally::Tally;
@@ -37,6 +38,7 @@ pub struct SessionShared {
     pub(super) has_drawn: AtomicBool,
     /// The time of its last UUID of version 7.
     uuid_ticks: Mutex<u64>,
+    pub(super) seeded: Seeded,
     pub(super) statements: Listed<ListedStatement>,
     pub(super) cursors: Listed<ListedCursor>,
     pub(crate) advisory: Arc<AdvisoryLocks>,
@@ -68,7 +70,6 @@ pub struct SessionShared {
     pub(super) trigger_depth: std::sync::atomic::AtomicI32,
 }
 
-/// What `currval` and `lastval` answer.
 impl SessionShared {
     pub(crate) fn new(instance: &Arc<Instance>, settings: Settings) -> Self {
         let (_, database) = settings.login();
@@ -82,6 +83,7 @@ impl SessionShared {
             sequences: Mutex::default(),
             has_drawn: AtomicBool::new(false),
             uuid_ticks: Mutex::default(),
+            seeded: Seeded::default(),
             statements: Listed::default(),
             cursors: Listed::default(),
             channels: Mutex::default(),
@@ -273,6 +275,10 @@ impl SessionEffects for Effects {
         let mut last = self.shared.uuid_ticks.lock();
         *last = ticks.max(*last + 1);
         *last
+    }
+
+    fn seeded(&self) -> Option<&Seeded> {
+        Some(&self.shared.seeded)
     }
 
     fn prepared_statements(&self) -> Vec<Arc<ListedStatement>> {

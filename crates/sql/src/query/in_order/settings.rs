@@ -10,6 +10,7 @@
 use super::{has_call, is_volatile_routine, once, plan_has_call};
 use crate::direct::Scalar;
 use crate::functions::extensions::AVAILABLE;
+use crate::functions::random::SET_SEED;
 use crate::functions::{ScalarFunction, Volatility};
 use crate::query::CastUdf;
 use crate::query::formulas::{PRESENT, with_present_settings};
@@ -37,8 +38,9 @@ pub(crate) fn reads_settings(function: &ScalarFunction) -> bool {
     }
 }
 
+/// The seed of random numbers counts as a setting.
 pub(super) fn sets(function: &ScalarFunction) -> bool {
-    function.name == "set_config"
+    matches!(function.name, "set_config" | SET_SEED)
 }
 
 /// Whether it is a constant such as `'app.tenant'`. Only `current_setting` reads those, so other calls need no new copies.
