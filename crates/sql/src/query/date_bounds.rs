@@ -1,7 +1,7 @@
 //! A column of dates that is compared with a constant time is compared with a date instead.
 //!
 //! `day < date '2026-01-01' + interval '1 month'` and `day > now() - interval '7 days'` convert each row's date to a time. Without
-//! that call the condition is quicker, needs no guard ([`super::safeguards`]), narrows a scan by its key and has an estimate.
+//! that call the condition is quicker, needs no guard ([`super::short_circuit`]), narrows a scan by its key and has an estimate.
 
 use super::casts::CastUdf;
 use super::statement::Statement;

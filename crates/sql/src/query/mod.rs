@@ -152,6 +152,7 @@ mod set_functions;
 mod set_operations;
 mod set_order;
 mod shift;
+mod short_circuit;
 mod single_rows;
 mod sql_json;
 pub mod statement;

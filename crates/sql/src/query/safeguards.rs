@@ -13,8 +13,7 @@
 //!   LIMIT drop the rows of one that tie with those of another in the keys that are left;
 //! - below a window that collects values or cannot give any back, which it would compute backwards to spare a sort.
 //!
-//! Besides, a filter computes a term with calls only for the rows that the terms before it leave open, as in `a <> 0 AND 10 / a > 1`,
-//! and the branches of a CASE stay in the condition of their join ([`KeepBranches`]).
+//! Besides, the branches of a CASE stay in the condition of their join ([`KeepBranches`]).
 
 use super::one_input::{OneInput, Passing};
 use crate::walk::Walk;
@@ -22,22 +21,17 @@ use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::common::{JoinSide, JoinType, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
-use datafusion::logical_expr::Operator;
-use datafusion::physical_expr::expressions::{BinaryExpr, CaseExpr, Literal, lit};
+use datafusion::physical_expr::expressions::{CaseExpr, Literal};
 use datafusion::physical_expr::utils::collect_columns;
 use datafusion::physical_expr::window::{
     PlainAggregateWindowExpr, SlidingAggregateWindowExpr, WindowExpr,
 };
-use datafusion::physical_expr::{
-    AcrossPartitions, ConstExpr, EquivalenceProperties, PhysicalExpr, ScalarFunctionExpr,
-    conjunction, split_conjunction,
-};
+use datafusion::physical_expr::{AcrossPartitions, ConstExpr, EquivalenceProperties, PhysicalExpr};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::ensure_requirements::EnsureRequirements;
 use datafusion::physical_optimizer::filter_pushdown::FilterPushdown;
 use datafusion::physical_optimizer::projection_pushdown::ProjectionPushdown;
-use datafusion::physical_plan::filter::{FilterExec, FilterExecBuilder};
 use datafusion::physical_plan::joins::utils::JoinFilter;
 use datafusion::physical_plan::joins::{HashJoinExec, NestedLoopJoinExec};
 use datafusion::physical_plan::limit::GlobalLimitExec;
@@ -51,8 +45,6 @@ use std::sync::Arc;
 
 /// Of DataFusion's aggregates, those that show the order of their rows and say that they can be reversed.
 const COLLECTING: [&str; 2] = ["array_agg", "string_agg"];
-/// Calls that fail only by overflow. They are computed for all rows, which is faster than to pick some.
-const ARITHMETIC: [&str; 3] = ["op +", "op -", "op *"];
 
 type Step = Arc<dyn ExecutionPlan>;
 type Term = Arc<dyn PhysicalExpr>;
@@ -149,12 +141,6 @@ fn guarded(step: Step, has_sorts: bool) -> Result<Transformed<Step>> {
     {
         return Ok(Transformed::yes(unknown(&step)));
     }
-    if let Some(filter) = step.downcast_ref::<FilterExec>()
-        && has_call(filter.predicate())
-    {
-        let filter = FilterExecBuilder::from(filter).with_predicate(guarding(filter.predicate())?);
-        return Ok(Transformed::yes(Arc::new(filter.build()?)));
-    }
     let collects = windows_of(&step).iter().any(collects);
     let is_hidden = |at: usize, input: &Step| {
         collects
@@ -237,66 +223,6 @@ fn collects(window: &Arc<dyn WindowExpr>) -> bool {
         && (plain.or_else(sliding)).is_some_and(|it| {
             COLLECTING.contains(&it.fun().name()) || super::frame_exclusion::only_adds(it.fun())
         })
-}
-
-/// The same as [`in_turn`], behind the terms of AND that need no guard: those can still go to other nodes by themselves.
-fn guarding(condition: &Term) -> Result<Term> {
-    let terms = split_conjunction(condition);
-    if !terms.iter().skip(1).any(|it| has_call(it)) {
-        return in_turn(condition);
-    }
-    let plain = terms.into_iter().filter(|it| !has_call(it)).cloned();
-    Ok(conjunction(plain.chain([in_turn(condition)?])))
-}
-
-/// A condition that lets the same rows pass. CASE computes a branch only for the rows that take it.
-fn in_turn(condition: &Term) -> Result<Term> {
-    let pair = condition.downcast_ref::<BinaryExpr>();
-    let Some(pair) = pair.filter(|it| matches!(it.op(), Operator::And | Operator::Or)) else {
-        return Ok(Arc::clone(condition));
-    };
-    let (operator, mut open, mut turns) = (*pair.op(), vec![condition], Vec::<Term>::new());
-    while let Some(term) = open.pop() {
-        if let Some(pair) = term.downcast_ref::<BinaryExpr>()
-            && *pair.op() == operator
-        {
-            open.extend([pair.right(), pair.left()]);
-        } else if let Some(last) = turns.last_mut()
-            && !has_call(term)
-        {
-            *last = Arc::new(BinaryExpr::new(
-                Arc::clone(last),
-                operator,
-                Arc::clone(term),
-            ));
-        } else {
-            turns.push(in_turn(term)?);
-        }
-    }
-    by_halves(&turns, operator)
-}
-
-/// The time that DataFusion takes to make a CASE may double with each one that it is nested in. So the terms form no chain.
-fn by_halves(turns: &[Term], operator: Operator) -> Result<Term> {
-    if let [only] = turns {
-        return Ok(Arc::clone(only));
-    }
-    let (first, second) = turns.split_at(turns.len() / 2);
-    let (left, right) = (by_halves(first, operator)?, by_halves(second, operator)?);
-    let (then, otherwise) = match operator {
-        Operator::And => (right, lit(false)),
-        _ => (lit(true), right),
-    };
-    let case = CaseExpr::try_new(None, vec![(left, then)], Some(otherwise))?;
-    Ok(Arc::new(case))
-}
-
-fn has_call(term: &Term) -> bool {
-    let is_call = |it: &Term| {
-        let call = it.downcast_ref::<ScalarFunctionExpr>();
-        Ok(call.is_some_and(|call| !ARITHMETIC.contains(&call.name())))
-    };
-    term.exists(is_call).unwrap_or(true)
 }
 
 pub(super) fn unknown(input: &Step) -> Step {
