@@ -401,6 +401,7 @@ impl Own<'_> {
             schema: self.schema,
             places: Some(self.places),
         };
+        let expr = crate::query::term_order::safe_terms_first(expr);
         // What is to be waited for is left to the query.
         Ok(Scalar::compile(&expr, &input).filter(|scalar| !scalar.waits()))
     }

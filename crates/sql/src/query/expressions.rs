@@ -120,6 +120,12 @@ impl Binder<'_> {
         self.boolean(typed, what)
     }
 
+    /// A condition of WHERE, ON or HAVING.
+    pub fn filter(&mut self, expr: &ast::Expr, site: &Site<'_>, what: &str) -> Result<Expr> {
+        let condition = self.condition(expr, site, what)?;
+        Ok(super::term_order::safe_terms_first(condition))
+    }
+
     pub(super) fn boolean(&mut self, typed: Typed, what: &str) -> Result<Expr> {
         let typed = self.implicit(typed, &SqlType::Bool, |found| {
             Error::new(

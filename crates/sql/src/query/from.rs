@@ -204,7 +204,7 @@ impl Binder<'_> {
             ast::JoinConstraint::On(condition) => {
                 let scope = enclosed(names.clone(), parent);
                 let site = Site::plain(&scope, "JOIN conditions");
-                let condition = self.condition(condition, &site, "JOIN/ON")?;
+                let condition = self.filter(condition, &site, "JOIN/ON")?;
                 (vec![condition], names)
             }
             ast::JoinConstraint::Using(columns) => {

@@ -126,7 +126,7 @@ impl Binder<'_> {
         scope: &Scope<'_>,
     ) -> Result<LogicalPlan> {
         let site = Site::plain(scope, "JOIN conditions");
-        let condition = self.condition(condition, &site, "JOIN/ON")?;
+        let condition = self.filter(condition, &site, "JOIN/ON")?;
         let kept = LogicalPlanBuilder::from(plan).filter(condition);
         kept.and_then(|it| it.build()).map_err(from_datafusion)
     }

@@ -159,6 +159,7 @@ pub mod statement;
 mod subexpressions;
 pub(crate) mod subquery_calls;
 pub(crate) mod system_columns;
+pub(crate) mod term_order;
 mod text_comparisons;
 pub(crate) mod text_order;
 mod traversal;

@@ -97,7 +97,7 @@ impl Binder<'_> {
             (scope.aggregates, keys) = (false, std::mem::take(&mut scope.keys));
         }
         if let Some(condition) = &select.selection {
-            let filter = self.condition(condition, &Site::plain(&scope, "WHERE"), "WHERE")?;
+            let filter = self.filter(condition, &Site::plain(&scope, "WHERE"), "WHERE")?;
             if (self.has_effects || self.locks_by_calls) && super::in_order::is_acting(&filter) {
                 plan = row_order::kept_below_condition(plan, &self.qualifier("row#"))?;
             }
@@ -121,7 +121,7 @@ impl Binder<'_> {
         };
         let (mut groups, mut plan) = self.groups(&select.group_by, &mut items, &scope, plan)?;
         let mut having = match &select.having {
-            Some(having) => Some(self.condition(
+            Some(having) => Some(self.filter(
                 having,
                 &Site {
                     clause: "HAVING",

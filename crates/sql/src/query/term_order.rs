@@ -1,0 +1,99 @@
+//! The order of the terms of WHERE, ON and HAVING.
+//!
+//! PostgreSQL tests cheap terms first (`order_qual_clauses`). So `value::int > 5 AND kind = 'number'` converts only numbers there, and
+//! programs rely on that without knowing. Here the terms that cannot fail come first, and those that run a user's routine last.
+//!
+//! **Guarantee:** within each of the three classes the terms stay as they are written. Only the terms of one written condition change
+//! places, so none overtakes a policy.
+
+use super::CastUdf;
+use super::expressions::balanced;
+use super::functions::FunctionUdf;
+use super::in_order::{has_call, is_repeatable};
+use super::nested::subquery_in;
+use crate::walk::Walk;
+use datafusion::logical_expr::expr::ScalarFunction;
+use datafusion::logical_expr::utils::{split_conjunction, split_conjunction_owned};
+use datafusion::logical_expr::{Expr, Operator};
+use types::SqlType;
+
+/// Built-in functions that have a value for all arguments, and by which rows of one kind are commonly picked.
+const TOTAL: [&str; 20] = [
+    "btrim",
+    "cardinality",
+    "char_length",
+    "json_typeof",
+    "jsonb_typeof",
+    "length",
+    "lower",
+    "op #>",
+    "op #>>",
+    "op &&",
+    "op ->",
+    "op ->>",
+    "op <> all",
+    "op <@",
+    "op = any",
+    "op ?",
+    "op @>",
+    "pg_input_is_valid",
+    "starts_with",
+    "upper",
+];
+/// Those that fail only for a wrong pattern, which is their second argument.
+const MATCHING: [&str; 4] = ["op !~", "op !~*", "op ~", "op ~*"];
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Class {
+    Safe,
+    MayFail,
+    Routine,
+}
+
+/// The same condition, with its terms in the order in which they are to be tested. One with a volatile call stays as it is.
+pub(crate) fn safe_terms_first(condition: Expr) -> Expr {
+    let terms = split_conjunction(&condition);
+    if terms.len() < 2 || terms.into_iter().map(class).is_sorted() || !is_repeatable(&condition) {
+        return condition;
+    }
+    let mut terms = split_conjunction_owned(condition);
+    terms.sort_by_cached_key(class);
+    balanced(terms, Operator::And)
+}
+
+fn class(term: &Expr) -> Class {
+    if has_call(term, |it| it.callee.as_ref().is_some_and(|it| it.waits())) {
+        Class::Routine
+    } else if term.exists(|part| Ok(may_fail(part))).unwrap_or(true) {
+        Class::MayFail
+    } else {
+        Class::Safe
+    }
+}
+
+/// By itself, and for some rows only.
+fn may_fail(part: &Expr) -> bool {
+    match part {
+        Expr::ScalarFunction(call) => !is_total(call) && reads_rows(part),
+        Expr::Like(like) => reads_rows(&like.pattern),
+        other => subquery_in(other).is_some(),
+    }
+}
+
+fn reads_rows(expr: &Expr) -> bool {
+    expr.any_column_refs() || expr.contains_outer()
+}
+
+fn is_total(call: &ScalarFunction) -> bool {
+    if let Some(cast) = CastUdf::of(&call.func) {
+        let is_text = cast.to.uncollated().is_string() && cast.to.typmod() == -1;
+        let widens = cast.from.is_numeric() && cast.to == SqlType::Numeric(None);
+        return cast.rules.is_none() && (is_text || widens || cast.text_order().is_some());
+    }
+    let own = FunctionUdf::of(&call.func).map(|it| &it.function);
+    own.is_some_and(|own| {
+        let has_fixed_pattern = || !call.args[1..].iter().any(reads_rows);
+        own.callee.is_none()
+            && (TOTAL.contains(&own.name) || MATCHING.contains(&own.name) && has_fixed_pattern())
+    })
+}
