@@ -109,6 +109,16 @@ pub(crate) fn of_datafusion(name: &str) -> Option<Arc<AggregateUDF>> {
     all.find(|it| it.name() == name || it.aliases().iter().any(|alias| alias == name))
 }
 
+/// The type that a parameter, a NULL or a quoted constant gets as an argument of this aggregate, where that is not `text`.
+pub(super) fn of_unknown(name: &str) -> Option<SqlType> {
+    match name {
+        "bool_and" | "bool_or" | "every" => Some(SqlType::Bool),
+        "stddev" | "stddev_samp" | "stddev_pop" | "variance" | "var_samp" | "var_pop"
+        | "regr_count" => Some(SqlType::Float8),
+        _ => OfPairs::named(name).map(|_| SqlType::Float8),
+    }
+}
+
 /// Finds the aggregate of this name for these argument types.
 pub(crate) fn resolve(name: &str, types: &[SqlType], distinct: bool) -> Result<Resolved> {
     use SqlType as T;

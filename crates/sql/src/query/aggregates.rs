@@ -149,6 +149,11 @@ impl Binder<'_> {
         {
             *text = self.coerce(text.clone(), &SqlType::Text, false)?;
         }
+        if let Some(preferred) = super::aggregate_types::of_unknown(&call.name) {
+            for argument in arguments.iter_mut().filter(|it| it.is_unknown()) {
+                *argument = self.coerce(argument.clone(), &preferred, false)?;
+            }
+        }
         for item in &function.within_group {
             arguments.push(self.expr(&item.expr, &inner)?);
         }

@@ -172,6 +172,10 @@ impl Binder<'_> {
                 unique.push(group);
             }
         }
+        // `GROUP BY ()` makes one group.
+        if unique.is_empty() && !exprs.is_empty() {
+            unique.push(Expr::GroupingSet(GroupingSet::GroupingSets(vec![vec![]])));
+        }
         match is_distinct {
             true => super::distinct_sets::each_once(unique),
             false => Ok(unique),
