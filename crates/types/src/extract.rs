@@ -287,7 +287,8 @@ pub fn extract_interval(name: &str, value: &Interval) -> Result<Option<Numeric>>
     Ok(match field {
         Field::Day => whole(i64::from(value.days)),
         Field::Month => whole(months % 12),
-        Field::Quarter => whole(months % 12 / 3 + 1),
+        Field::Week => whole(i64::from(value.days) / 7),
+        Field::Quarter => whole(months % 12 / 3 + if months < 0 { -1 } else { 1 }),
         Field::Year => whole(months / 12),
         Field::Decade => whole(months / 120),
         Field::Century => whole(months / 1200),

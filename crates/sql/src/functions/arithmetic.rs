@@ -129,7 +129,9 @@ macro_rules! integer_operators {
             let [Datum::$type(a), Datum::Int4(by)] = args else {
                 return Err(wrong_arguments($name));
             };
-            Ok(Datum::$type(a.$shift(*by as u32)))
+            // As in C, a `smallint` is shifted as an `integer`.
+            let by = *by as u32 % (size_of_val(a).max(size_of::<i32>()) as u32 * u8::BITS);
+            Ok(Datum::$type(i64::from(*a).$shift(by) as _))
         })
     };
 }
