@@ -13,8 +13,8 @@ use crate::parser::Parser;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{
     Assignment, AssignmentTarget, ConflictTarget, Delete, DoUpdate, Expr, FromTable, Ident, Insert,
-    ObjectName, OnConflict, OnConflictAction, OnInsert, SelectItem, Statement, Subscript,
-    TableAliasWithoutColumns, TableFactor, TableObject, TableWithJoins, Update,
+    ObjectName, OnConflict, OnConflictAction, OnInsert, Query, SelectItem, SetExpr, Statement,
+    Subscript, TableAliasWithoutColumns, TableFactor, TableObject, TableWithJoins, Update,
     UpdateTableFromKind,
 };
 use types::{Error, Result};
@@ -90,7 +90,7 @@ impl Parser<'_> {
             if !self.at_query_or_paren() {
                 return Err(self.unexpected());
             }
-            source = Some(self.query()?);
+            source = Some(without_parens(self.query()?));
         }
         let on = match self.at_all(&[K::On, K::Conflict]) {
             true => Some(OnInsert::OnConflict(
@@ -412,5 +412,18 @@ impl Parser<'_> {
         }
         earlier.push((column, call));
         Ok(())
+    }
+}
+
+/// The source of an INSERT means the same in parentheses: its literals take the types of their columns.
+fn without_parens(query: Box<Query>) -> Box<Query> {
+    let is_bare = query.with.is_none()
+        && query.order_by.is_none()
+        && query.limit_clause.is_none()
+        && query.fetch.is_none()
+        && query.locks.is_empty();
+    match *query.body {
+        SetExpr::Query(inner) if is_bare => without_parens(inner),
+        _ => query,
     }
 }
