@@ -490,6 +490,8 @@ impl<'p> Binder<'p> {
     pub fn operator(&mut self, symbol: &str, left: Typed, right: Typed) -> Result<Typed> {
         let (left, right) = if symbol == "||" {
             self.texts_for_concatenation(left, right)?
+        } else if super::comparisons::is_pattern_operator(symbol) {
+            (with_blanks(left), right)
         } else {
             (self.before_operator(symbol, left, &right), right)
         };
@@ -510,6 +512,14 @@ impl<'p> Binder<'p> {
             vec![left, right],
         )
     }
+}
+
+/// What is matched with a pattern. A `char(n)` is a text with its blanks there, which a cast would cut off.
+pub(super) fn with_blanks(mut value: Typed) -> Typed {
+    if matches!(value.ty, SqlType::Char(_)) {
+        value.ty = SqlType::Text;
+    }
+    value
 }
 
 /// How many characters a side of a comparison of `char(n)` has at most, if that is known before it runs.

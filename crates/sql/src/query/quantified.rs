@@ -421,6 +421,7 @@ impl Binder<'_> {
         let symbol = super::operators::operator_symbol(op)?;
         let is_path = types::packed::ltree::LTREE.is(&value.ty);
         if super::comparisons::is_pattern_operator(&symbol) && !is_path {
+            let value = super::operators::with_blanks(value);
             return self.matches_elements(value, list, &symbol, all);
         }
         let one = Typed::new(literal(&Datum::Null, &element)?, element);
