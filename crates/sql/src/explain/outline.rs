@@ -115,6 +115,7 @@ impl Explainer<'_> {
         let run = (self.counts.as_mut()).and_then(|it| it.queries.remove(&query.address()));
         let QueryRun {
             choice,
+            has_fallen_back,
             batch_steps,
             subplans,
         } = run.unwrap_or_default();
@@ -134,7 +135,10 @@ impl Explainer<'_> {
             }
             return Ok((plan, Facts::new()));
         }
-        let mut why = choice.reason(self.options.costs);
+        let mut why = match has_fallen_back {
+            true => "DataFusion had failed".into(),
+            false => choice.reason(self.options.costs),
+        };
         if let Some(mut plan) = choice.plan(query, self.params) {
             if batch_steps.is_none() {
                 let mut facts = vec![("Executor", format!("rows ({why})"))];

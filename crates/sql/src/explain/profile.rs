@@ -62,6 +62,8 @@ pub enum Part {
 #[derive(Default)]
 pub struct QueryRun {
     pub choice: Option<Choice>,
+    /// The row executor has run it after an error of DataFusion.
+    pub has_fallen_back: bool,
     /// Of its last run in DataFusion.
     pub batch_steps: Option<Arc<BatchSteps>>,
     pub subplans: Vec<PlanNode>,

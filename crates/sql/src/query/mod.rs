@@ -74,6 +74,7 @@ pub mod errors;
 pub(crate) mod expressions;
 pub(crate) mod extension_calls;
 pub(crate) mod facts;
+mod fallback;
 pub(crate) mod formulas;
 pub(crate) mod frame_exclusion;
 mod from;

@@ -9,6 +9,7 @@ use super::bounded::{BATCH_ROWS, Bounded};
 use super::columns::ColumnCache;
 use super::common_rows::CommonRows;
 use super::errors::from_datafusion;
+use super::fallback;
 use super::in_order;
 use super::measured::{BatchSteps, counted, with_probes};
 use super::memory::{KeptRows, LargeValues};
@@ -328,7 +329,27 @@ impl Runtime {
         rows: &Rows,
     ) -> Result<()> {
         let context = Arc::new(context);
-        let mut state = self.query_state(&context, query, params, &common_rows);
+        let mut has_rows = false;
+        let batches = self.give_batches(query, params, &context, common_rows, rows, &mut has_rows);
+        match batches.await {
+            Err(error) if !has_rows && fallback::applies(&error, query, &context) => {
+                Box::pin(self.fall_back(error, query, params, &context, rows)).await
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// Sets `has_rows` with the first row that it gives.
+    async fn give_batches(
+        &self,
+        query: &AnalyzedQuery,
+        params: &[Datum],
+        context: &Arc<StatementContext>,
+        common_rows: Arc<CommonRows>,
+        rows: &Rows,
+        has_rows: &mut bool,
+    ) -> Result<()> {
+        let mut state = self.query_state(context, query, params, &common_rows);
         if query.takes_turns {
             *state.config_mut() = state
                 .config()
@@ -345,13 +366,14 @@ impl Runtime {
             crate::monitor::written_beginning(&plan.indent(false))
         };
         context.effects.note_batch_plan(query.address(), &shown);
-        let plan = with_probes(plan, &context).map_err(from_datafusion)?;
-        let _watch = BatchSteps::watch(query, &plan, &context);
+        let plan = with_probes(plan, context).map_err(from_datafusion)?;
+        let _watch = BatchSteps::watch(query, &plan, context);
         let _spills = Spills::OfPlan(Arc::clone(&context.session), Arc::clone(&plan));
         let mut batches = execute_stream(plan, state.task_ctx()).map_err(from_datafusion)?;
         rows.give(RowChunk::Rows(Vec::new())).await?;
         while let Some(batch) = batches.next().await {
             let batch = batch.map_err(from_datafusion)?;
+            *has_rows |= batch.num_rows() > 0;
             rows.give(RowChunk::Batch(batch)).await?;
             if query.takes_turns {
                 rows.wanted().await?;

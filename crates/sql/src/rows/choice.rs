@@ -292,7 +292,8 @@ impl RowPlans {
         }
         // EXPLAIN does not take the turn of an execution.
         let turns = u32::from(request.purpose == Purpose::Run);
-        if self.misses.load(Relaxed) >= 2
+        if ctx.settings.executor == Executor::Auto
+            && self.misses.load(Relaxed) >= 2
             && !self
                 .misses
                 .fetch_add(turns, Relaxed)
