@@ -1,8 +1,8 @@
 //! AND and OR that compute a term with calls only for the rows that the terms before it leave open.
 //!
 //! Programs rely on that, as in `a <> 0 AND 10 / a > 1`. DataFusion computes both sides for a whole batch, unless few of its rows
-//! are open. But it computes a branch of CASE only for the rows that take it. So such terms become branches, wherever they stand,
-//! when the logical optimiser has done its work.
+//! are open (`findings/datafusion-guard-depends-on-share.sh`). But it computes a branch of CASE only for the rows that take it. So
+//! such terms become branches, wherever they stand, when the logical optimiser has done its work.
 
 use super::expressions::{balanced, binary_expr};
 use super::subexpressions::has_more_parts;
