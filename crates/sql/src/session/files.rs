@@ -1,6 +1,7 @@
 //! Which roles reach the node's folder of files, and the bodies of [`crate::files::ROUTINES`].
 
 use super::Session;
+use super::large_objects::MAX_READ_BYTES;
 use crate::access::{denied, roles};
 use crate::files::{FileAccess, FileFolder, FileStatus, UNDEFINED_FILE};
 use crate::routines::Callee;
@@ -8,9 +9,6 @@ use futures::TryStreamExt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use types::{Array, Datum, Error, Result, SqlState, SqlType};
-
-/// The longest value.
-const MAX_READ_BYTES: u64 = 0x3fff_fffb;
 
 impl Session {
     /// 42501 for a role without the privilege; 25006 for a write of a session that only reads; 0A000 on a node without a folder.

@@ -21,7 +21,7 @@ const MAX_OPEN: usize = 1 << 16;
 const MAX_NUMBERS_TRIED: usize = 1 << 12;
 const MAX_DOUBLINGS: usize = 20;
 /// What one call reads, in bytes: the longest value.
-const MAX_READ_BYTES: u64 = 0x3fff_fffb;
+pub(super) const MAX_READ_BYTES: u64 = 0x3fff_fffb;
 /// What `lo_export` has in memory at a time.
 const EXPORT_PIECE_BYTES: usize = 1 << 20;
 
