@@ -1,4 +1,5 @@
-//! Keys of windows and of ordered aggregates that have a constant array, as in `ORDER BY array_position('{b,a}', x)`.
+//! Keys of windows and of ordered aggregates that have a constant array, as in `ORDER BY array_position('{b,a}', x)`, and
+//! keys of windows that have a comparison, as in `PARTITION BY a < coalesce(b, 0)`.
 //!
 //! DataFusion 55 sorts by such a key, and then refuses its own plan as not sorted by it. It has no such doubt about a column,
 //! so these keys are computed in a projection below.
@@ -27,8 +28,11 @@ fn in_step(step: LogicalPlan, names: &mut usize) -> DfResult<Transformed<Logical
     for expr in step.expressions() {
         let name = preserver.save(&expr);
         let changed = expr.transform_down(|mut e| {
+            let is_window = matches!(e, Expr::WindowFunction(_));
             for key in keys_of(&mut e) {
-                if !has_constant_array(key, input.schema())? {
+                let is_doubted =
+                    has_constant_array(key, input.schema())? || is_window && has_comparison(key)?;
+                if !is_doubted {
                     continue;
                 }
                 let known = below.iter().position(|(known, _)| known == key);
@@ -80,5 +84,15 @@ fn keys_of(call: &mut Expr) -> Vec<&mut Expr> {
 fn has_constant_array(key: &Expr, input: &DFSchema) -> DfResult<bool> {
     key.exists(|part| {
         Ok(!part.any_column_refs() && part.get_type(input).is_ok_and(|it| it.is_nested()))
+    })
+}
+
+/// DataFusion asks for the bounds of both sides, and gives up if it knows none for one, as for a CASE.
+fn has_comparison(key: &Expr) -> DfResult<bool> {
+    key.exists(|part| {
+        Ok(matches!(
+            part,
+            Expr::BinaryExpr(_) | Expr::Between(_) | Expr::InList(_) | Expr::Not(_)
+        ))
     })
 }

@@ -10,8 +10,8 @@ use datafusion::common::Result;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::Transformed;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::Partitioning;
 use datafusion::physical_expr::aggregate::AggregateFunctionExpr;
-use datafusion::physical_expr::{EquivalenceProperties, Partitioning};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateMode};
 use datafusion::physical_plan::coalesce_partitions::CoalescePartitionsExec;
@@ -115,8 +115,12 @@ impl Passing for InTurn {
 
     fn properties(&self, input: &Arc<dyn ExecutionPlan>) -> Arc<PlanProperties> {
         let below = input.properties();
+        // The steps above were planned with the constants that all parts share: a window has no sort by those.
+        let mut known = below.eq_properties.clone();
+        known.clear_orderings();
+        known.clear_per_partition_constants();
         Arc::new(PlanProperties::new(
-            EquivalenceProperties::new(input.schema()),
+            known,
             Partitioning::UnknownPartitioning(1),
             below.emission_type,
             below.boundedness,
