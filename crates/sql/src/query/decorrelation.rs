@@ -8,7 +8,7 @@
 use super::equality::is_keyed_expr;
 use super::functions::FunctionUdf;
 use super::key_function::is_keyed_field;
-use super::nested::free_references;
+use super::nested::{free_references, subquery_in};
 use crate::walk::Walk;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DFSchema, Result};
@@ -131,11 +131,19 @@ fn passes(plan: &LogicalPlan, is_grouped: bool) -> bool {
     match plan {
         LogicalPlan::Filter(filter) => {
             let fits = |term: &Expr| {
-                !is_grouped
-                    || !term.contains_outer()
-                    || is_key_equality(term, filter.input.schema())
+                !term.contains_outer()
+                    || can_move(term)
+                        && (!is_grouped || is_key_equality(term, filter.input.schema()))
             };
-            split_conjunction(&filter.predicate).into_iter().all(fits)
+            // DataFusion notes the inner columns of a condition at the step below, over what it has noted for that step itself.
+            let hides_columns = filter.predicate.contains_outer()
+                && matches!(
+                    *filter.input,
+                    LogicalPlan::Filter(_) | LogicalPlan::SubqueryAlias(_)
+                )
+                && !free_references(&filter.input).is_empty();
+            !hides_columns
+                && split_conjunction(&filter.predicate).into_iter().all(fits)
                 && passes(&filter.input, is_grouped)
         }
         LogicalPlan::Projection(projection) => passes(&projection.input, is_grouped),
@@ -160,6 +168,20 @@ fn passes(plan: &LogicalPlan, is_grouped: bool) -> bool {
     }
 }
 
+/// Whether a condition on outer columns can leave its step. It cannot if a subquery in it is joined there by an outer column, or
+/// is not yet joined when the condition moves.
+fn can_move(term: &Expr) -> bool {
+    let stays = |part: &Expr| {
+        Ok(match part {
+            Expr::InSubquery(within) => within.expr.contains_outer(),
+            Expr::SetComparison(comparison) => comparison.expr.contains_outer(),
+            Expr::ScalarSubquery(subquery) => !subquery.outer_ref_columns.is_empty(),
+            _ => false,
+        })
+    };
+    matches!(term.exists(stays), Ok(false))
+}
+
 /// `column = outer value`, where equal values have the same Arrow form.
 fn is_key_equality(term: &Expr, schema: &DFSchema) -> bool {
     let Expr::BinaryExpr(BinaryExpr {
@@ -180,11 +202,11 @@ fn is_key_equality(term: &Expr, schema: &DFSchema) -> bool {
 }
 
 /// For outer rows without a match, DataFusion computes what stands above the aggregates while it plans, and only where that names
-/// an aggregate. Most functions cannot run then, unless a NULL spares them.
+/// an aggregate. Subqueries cannot run then, nor most functions, unless a NULL spares them.
 fn has_value_for_no_rows(expr: &Expr, aggregate: &Aggregate) -> bool {
     let cannot_run = |part: &Expr| {
         let Expr::ScalarFunction(call) = part else {
-            return Ok(false);
+            return Ok(subquery_in(part).is_some());
         };
         let is_arithmetic = FunctionUdf::of(&call.func)
             .and_then(super::kernels::builtin)

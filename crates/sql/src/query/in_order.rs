@@ -254,6 +254,7 @@ pub(super) async fn physical_plan(
 
 async fn optimised(plan: &LogicalPlan, state: &SessionState) -> DfResult<Arc<dyn ExecutionPlan>> {
     let plan = super::constant_arrays::as_calls(state.optimize(plan)?)?;
+    let plan = super::nested::unstacked(plan)?;
     let plan = super::short_circuit::guarded(plan)?;
     super::join_costs::load_statistics(&plan, state.config().options()).await?;
     state

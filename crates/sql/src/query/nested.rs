@@ -15,12 +15,14 @@ mod finding;
 mod joinable;
 mod lateral;
 mod projected;
+mod stacked;
 
 pub(super) use finding::{check_depth, names_any, subquery_in};
 pub(crate) use finding::{contains_subquery, free_references, runs_for_each_row};
 pub(super) use joinable::joins_laterally;
 pub(crate) use lateral::lateral_join_of;
 pub(super) use lateral::{rows_beside, rows_that_meet};
+pub(super) use stacked::unstacked;
 
 use super::case_branches::Branches;
 use super::errors::from_datafusion;
@@ -45,6 +47,8 @@ use types::Result;
 
 /// The column of a subquery that is made here. Joined under its aggregate's own name, it would clash with a `count(*)` outside.
 const AGGREGATE: &str = "aggregate#";
+/// The column of an IN subquery that needs a name.
+const VALUE: &str = "compared value#";
 
 /// The plan with only subqueries that DataFusion can run.
 pub(crate) fn settle(plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -230,7 +234,7 @@ fn settle_filter(mut filter: Filter, names: &mut usize) -> DfResult<LogicalPlan>
                     .unwrap_or(false)
         });
     let mut plan = filter.input;
-    let plain = plain.into_iter().map(|it| heeding_null(it, &schema));
+    let plain = (plain.into_iter()).map(|it| heeding_null(with_named_values(it)?, &schema));
     if let Some(plain) = conjunction(plain.collect::<DfResult<Vec<_>>>()?) {
         plan = Arc::new(LogicalPlan::Filter(Filter::try_new(plain, plan)?));
     }
@@ -299,6 +303,28 @@ fn heeding_null(mut condition: Expr, schema: &DFSchema) -> DfResult<Expr> {
         *within.expr = super::maybe_null::depending_on(column, std::mem::take(&mut *within.expr));
     }
     Ok(condition)
+}
+
+/// Below OR, DataFusion takes the column of an IN subquery twice if it has no table's name, as that of a union or a DISTINCT, and
+/// then refuses its own plan. A projection gives it another name.
+fn with_named_values(condition: Expr) -> DfResult<Expr> {
+    if matches!(condition, Expr::InSubquery(_)) {
+        return Ok(condition);
+    }
+    let named = condition.transform_up(|mut e| {
+        let Expr::InSubquery(within) = &mut e else {
+            return Ok(Transformed::no(e));
+        };
+        let rows = &mut within.subquery.subquery;
+        let is_named = matches!(&**rows, LogicalPlan::Projection(it) if matches!(it.expr[..], [Expr::Alias(_)]));
+        if !is_named {
+            let value = Expr::Column(rows.schema().columns().swap_remove(0));
+            let value = Projection::try_new(vec![value.alias(VALUE)], Arc::clone(rows))?;
+            *rows = Arc::new(LogicalPlan::Projection(value));
+        }
+        Ok(Transformed::new_transformed(e, !is_named))
+    });
+    named.data()
 }
 
 /// The expression as a subquery of its row has it.

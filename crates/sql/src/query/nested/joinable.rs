@@ -5,6 +5,7 @@ use crate::query::decorrelation::{Use, is_sound};
 use crate::query::expressions::binary_expr;
 use crate::walk::{Walk, WalkPlan};
 use datafusion::common::tree_node::{self, TreeNodeRecursion};
+use datafusion::logical_expr::expr::{InSubquery, SetComparison};
 use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, check_subquery_expr};
 use datafusion::optimizer::decorrelate::PullUpCorrelatedExpr;
 
@@ -44,7 +45,12 @@ pub(super) fn runs_in_filter(expr: &Expr, node: &LogicalPlan) -> bool {
     match expr {
         Expr::ScalarSubquery(_) => scalar_runs(expr, node),
         // It looks for no further subquery in the value that is compared.
-        Expr::InSubquery(within) if has_tests(&within.expr) => false,
+        Expr::InSubquery(InSubquery { expr: value, .. })
+        | Expr::SetComparison(SetComparison { expr: value, .. })
+            if needs_join(value) =>
+        {
+            false
+        }
         // Its join that heeds NULL has exactly one key: none for what ties the rows together, and a constant is none.
         Expr::InSubquery(within)
             if within.negated
@@ -62,10 +68,13 @@ pub(super) fn runs_in_filter(expr: &Expr, node: &LogicalPlan) -> bool {
     }
 }
 
-/// Whether an expression has a subquery that is no scalar one.
-fn has_tests(expr: &Expr) -> bool {
-    let is_test = |it: &Expr| subquery_in(it).is_some() && !matches!(it, Expr::ScalarSubquery(_));
-    expr.exists(|it| Ok(is_test(it))).unwrap_or(true)
+/// Whether an expression has a subquery that is not one value for all rows.
+fn needs_join(expr: &Expr) -> bool {
+    let is_joined = |part: &Expr| match part {
+        Expr::ScalarSubquery(subquery) => !subquery.outer_ref_columns.is_empty(),
+        other => subquery_in(other).is_some(),
+    };
+    expr.exists(|it| Ok(is_joined(it))).unwrap_or(true)
 }
 
 /// Whether DataFusion runs this scalar subquery in `node`.

@@ -26,13 +26,29 @@ pub(in crate::query) fn rows_beside(
     shown_as: &DFSchema,
     keep: bool,
 ) -> DfResult<LogicalPlan> {
+    beside(left, query, shown_as, keep, &mut 0)
+}
+
+/// `names` counts the columns that stand for subqueries. Those in `query` must differ from those that it takes from `left`.
+fn beside(
+    left: LogicalPlan,
+    query: &LogicalPlan,
+    shown_as: &DFSchema,
+    keep: bool,
+    names: &mut usize,
+) -> DfResult<LogicalPlan> {
     if query.schema().fields().is_empty() {
         // One array is needed to tell how many rows there are.
         let marked = Projection::try_new(vec![lit(true)], Arc::new(query.clone()))?;
-        return rows_beside(left, &LogicalPlan::Projection(marked), shown_as, keep);
+        return beside(
+            left,
+            &LogicalPlan::Projection(marked),
+            shown_as,
+            keep,
+            names,
+        );
     }
-    let mut names = 0;
-    let settled = settle_plan(query.clone(), &mut names)?;
+    let settled = settle_plan(query.clone(), names)?;
     let lists: Vec<FieldRef> = settled
         .schema()
         .fields()
@@ -92,11 +108,20 @@ pub(in crate::query) fn rows_that_meet(
     right: LogicalPlan,
     condition: Expr,
 ) -> DfResult<LogicalPlan> {
+    meeting(left, right, condition, &mut 0)
+}
+
+fn meeting(
+    left: LogicalPlan,
+    right: LogicalPlan,
+    condition: Expr,
+    names: &mut usize,
+) -> DfResult<LogicalPlan> {
     let schema = left.schema().clone();
     let condition = seen_from_inside(condition, &schema)?;
     let shown = right.schema().clone();
     let query = LogicalPlan::Filter(Filter::try_new(condition, Arc::new(right))?);
-    rows_beside(left, &query, &shown, true)
+    beside(left, &query, &shown, true, names)
 }
 
 /// Subqueries in the condition of an outer join: each is computed below the side whose columns it names. If one names
@@ -136,8 +161,8 @@ pub(super) fn settle_outer_join(mut join: Join, names: &mut usize) -> DfResult<L
     let by_row = rest.iter().any(contains_subquery);
     let condition = conjunction(rest);
     let plan = match (by_row, condition, join.join_type) {
-        (true, Some(condition), JoinType::Left) => rows_that_meet(left, right, condition)?,
-        (true, Some(condition), JoinType::Right) => rows_that_meet(right, left, condition)?,
+        (true, Some(condition), JoinType::Left) => meeting(left, right, condition, names)?,
+        (true, Some(condition), JoinType::Right) => meeting(right, left, condition, names)?,
         (true, _, JoinType::Full) => {
             let what = "in the condition of a FULL JOIN, a subquery that reads both sides";
             return Err(external(Error::unsupported(what)));
