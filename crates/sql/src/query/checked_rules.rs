@@ -17,12 +17,13 @@ type Rewritten = Result<Transformed<LogicalPlan>>;
 /// Gets a plan, and what the rule would do with it.
 type Check = fn(LogicalPlan, &dyn Fn(LogicalPlan) -> Rewritten) -> Rewritten;
 
-const CHECKS: [(&str, Check); 5] = [
+const CHECKS: [(&str, Check); 6] = [
     ("replace_distinct_aggregate", distinct),
     ("eliminate_duplicated_expr", repeated_keys),
     ("eliminate_join", needless_joins),
     ("optimize_projections", needless_columns),
     ("common_sub_expression_eliminate", common_parts),
+    ("single_distinct_aggregation_to_group_by", distinct_values),
 ];
 
 /// Puts the checks around their rules.
@@ -96,6 +97,22 @@ fn common_parts(plan: LogicalPlan, rule: &dyn Fn(LogicalPlan) -> Rewritten) -> R
     match has_step(&plan, repeats_window)? {
         true => Ok(Transformed::no(plan)),
         false => rule(plan),
+    }
+}
+
+/// The rule groups twice for one DISTINCT aggregate. A sum beside it becomes a sum of sums, which for decimals has more digits than
+/// the steps above were planned with. And it fails if a key has the name of one of its own columns, such as `alias1`.
+fn distinct_values(step: LogicalPlan, rule: &dyn Fn(LogicalPlan) -> Rewritten) -> Rewritten {
+    let LogicalPlan::Aggregate(groups) = &step else {
+        return Ok(Transformed::no(step));
+    };
+    let Ok(twice) = rule(step.clone()) else {
+        return Ok(Transformed::no(step));
+    };
+    let mut fields = (groups.schema.fields().iter()).zip(twice.data.schema().fields());
+    match fields.all(|(before, after)| before.data_type() == after.data_type()) {
+        true => Ok(twice),
+        false => Ok(Transformed::no(step)),
     }
 }
 
