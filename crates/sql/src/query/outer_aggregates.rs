@@ -62,11 +62,12 @@ impl Binder<'_> {
         Typed::new(reference, value.ty)
     }
 
-    /// What subqueries left for the query with this scope.
-    pub(super) fn take_moved_out(&mut self, scope: &Scope<'_>) -> Vec<MovedOut> {
+    /// What subqueries left for the query with this scope. The first `earlier` were there before it, and are for other queries:
+    /// that of a view has the level of the statement's own.
+    pub(super) fn take_moved_out(&mut self, scope: &Scope<'_>, earlier: usize) -> Vec<MovedOut> {
         let level = scope.level();
         self.moved_out
-            .extract_if(.., |moved| moved.level == level)
+            .extract_if(earlier.., |moved| moved.level == level)
             .collect()
     }
 }

@@ -85,6 +85,7 @@ impl Binder<'_> {
         parent: Option<&Scope<'_>>,
         locks: &[ast::LockClause],
     ) -> Result<Bound> {
+        let moved_before = self.moved_out.len();
         let locked = self.permission.lock(locks);
         let (mut plan, mut scope) = self.from(&select.from, parent)?;
         self.permission.locked = locked;
@@ -153,7 +154,7 @@ impl Binder<'_> {
             }
         }
         // They come last, and become columns as soon as there are groups.
-        let moved_out = self.take_moved_out(&scope);
+        let moved_out = self.take_moved_out(&scope, moved_before);
         all.extend(moved_out.iter().map(|moved| moved.value.clone()));
         if !collect(all.iter().chain(having.iter()), row_order::shows_order).is_empty() {
             let name = self.qualifier("row#");
