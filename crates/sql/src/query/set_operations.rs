@@ -12,6 +12,7 @@ use super::output_columns::{output, unqualified};
 use super::row_order;
 use super::scope::{Scope, Typed};
 use super::select::parse_query;
+use crate::walk::Walk;
 use datafusion::common::metadata::FieldMetadata;
 use datafusion::common::{Column, DFSchema, Result as DfResult};
 use datafusion::functions_window::expr_fn::row_number;
@@ -311,8 +312,15 @@ fn rows_plan(rows: Vec<Vec<Expr>>, columns: &[OutputColumn]) -> DfResult<Logical
         // What a value tells about its type must be the same in all rows.
         let nothing = DFSchema::empty();
         let telling = |expr: &Expr| expr.metadata(&nothing).ok();
+        let is_parameter = |expr: &Expr| matches!(expr, Expr::Placeholder(_));
+        let has_parameter = |expr: &Expr| expr.exists(|it| Ok(is_parameter(it))).unwrap_or(true);
         let alike = |at: usize| {
-            let mut all = rows.iter().map(|row| telling(&row[at]));
+            let column = || rows.iter().map(move |row| &row[at]);
+            // The value of a parameter will tell less than the parameter does.
+            if column().any(has_parameter) {
+                return column().all(is_parameter);
+            }
+            let mut all = column().map(telling);
             let first = all.next();
             all.all(|other| Some(other) == first)
         };
