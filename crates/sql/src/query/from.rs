@@ -351,8 +351,9 @@ impl Binder<'_> {
                     ..r
                 },
                 JoinType::Full => {
-                    let lv = self.coerce(l.value.clone(), &common, false)?;
-                    let rv = self.coerce(r.value.clone(), &common, false)?;
+                    let lv = self.coerce_exactly(l.value.clone(), &common)?;
+                    let rv = self.coerce_exactly(r.value.clone(), &common)?;
+                    let [lv, rv] = [lv, rv].map(|it| Typed::new(it, common.clone()));
                     let value = super::formulas::first_not_null(vec![lv, rv], &common)?;
                     Visible {
                         name: name.clone(),
