@@ -4,7 +4,7 @@ use super::binder::{Binder, Bound, OutputColumn};
 use super::casts::{cast_expr, one_of_several};
 use super::errors::from_datafusion;
 use super::scope::Typed;
-use datafusion::common::Column;
+use datafusion::common::{Column, ScalarValue};
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use types::{Error, Result, SqlState, SqlType};
 
@@ -45,6 +45,10 @@ impl Binder<'_> {
                         }
                         _ => value,
                     }
+                }
+                // A NULL from below a sort or limit. As a column it would keep Arrow's type for NULL.
+                (SqlType::Unknown, plan) if plan.schema().field(index).data_type().is_null() => {
+                    Expr::Literal(ScalarValue::Null, None)
                 }
                 _ => value,
             };
