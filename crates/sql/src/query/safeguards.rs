@@ -11,6 +11,7 @@
 //! - above LIMIT and OFFSET, below which it would move a sort, or a limit without the rows that are skipped;
 //! - below a sort of partitions that each have a constant, as the parts of a union do. It would not sort them by that, and under a
 //!   LIMIT drop the rows of one that tie with those of another in the keys that are left;
+//! - below a window with a constant among its keys. It would not sort by that, and fail once a later rule has lost the constant;
 //! - below a window that collects values or cannot give any back, which it would compute backwards to spare a sort.
 //!
 //! Besides, the branches of a CASE stay in the condition of their join ([`KeepBranches`]).
@@ -144,6 +145,9 @@ fn guarded(step: Step, has_sorts: bool) -> Result<Transformed<Step>> {
     let collects = windows_of(&step).iter().any(collects);
     let is_hidden = |at: usize, input: &Step| {
         collects
+            || windows_of(&step)
+                .iter()
+                .any(|it| has_constant_key(it, input))
             || (step.is::<SortExec>() || will_sort(&step)) && has_several_constants(input)
             || gets_nulls(&step, at) && !input.equivalence_properties().constants().is_empty()
             || at == 0 && appends_order(&step, input)
@@ -213,6 +217,12 @@ fn windows_of(step: &Step) -> &[Arc<dyn WindowExpr>] {
     let bounded = step.downcast_ref().map(BoundedWindowAggExec::window_expr);
     let windows = bounded.or_else(|| step.downcast_ref().map(WindowAggExec::window_expr));
     windows.unwrap_or_default()
+}
+
+fn has_constant_key(window: &Arc<dyn WindowExpr>, input: &Step) -> bool {
+    let known = input.equivalence_properties();
+    let order = window.order_by().iter().map(|it| &it.expr);
+    (window.partition_by().iter().chain(order)).any(|key| known.is_expr_constant(key).is_some())
 }
 
 fn collects(window: &Arc<dyn WindowExpr>) -> bool {
