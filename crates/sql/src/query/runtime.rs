@@ -76,6 +76,8 @@ impl Runtime {
         // It would keep only the first groups also below a window, and for a sort by another column of the same name
         // (`findings/datafusion-limits-and-windows.sh`).
         options.optimizer.enable_topk_aggregation = false;
+        // No scan here takes the bounds that `min` and `max` have found so far, and it fails to compare those of arrays and records.
+        options.optimizer.enable_aggregate_dynamic_filter_pushdown = false;
         // The plan below an aggregate may say that a column can be NULL where the logical plan says that it cannot
         // (a cast of `row_number()`). That costs nothing, and the check makes it an error.
         options.execution.skip_physical_aggregate_schema_check = true;
