@@ -16,6 +16,7 @@ use crate::catalog::descriptor::ObjectId;
 use crate::catalog::domains::DomainUse;
 use crate::cluster::actions::Action;
 use crate::functions::Volatility;
+use datafusion::common::metadata::FieldMetadata;
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::scalar::ScalarValue;
@@ -540,7 +541,12 @@ pub(crate) fn placeholder(number: usize, ty: SqlType) -> Typed {
 }
 
 pub(crate) fn literal(value: &Datum, ty: &SqlType) -> Result<Expr> {
-    Ok(Expr::Literal(scalar_value(value, ty)?, None))
+    Ok(Expr::Literal(scalar_value(value, ty)?, told_type(ty)))
+}
+
+/// What a constant has to tell of its type. Only that tells a `bpchar` from a text, whose blanks at the end count.
+pub(super) fn told_type(ty: &SqlType) -> Option<FieldMetadata> {
+    (*ty == SqlType::BPCHAR).then(|| FieldMetadata::from(&field("", ty, true)))
 }
 
 /// The value of a typed literal.

@@ -92,7 +92,10 @@ fn parts<'a>(function: &'a ast::Function, is_of_extension: bool) -> Result<CallP
 /// The type of NULLIF: the first argument's, as the operator `=` takes it.
 fn nullif_type(left: &SqlType, right: &SqlType) -> SqlType {
     match (left, right) {
-        (SqlType::Char(_), SqlType::Char(_) | SqlType::Unknown) => left.clone(),
+        (SqlType::Char(_), SqlType::Char(_) | SqlType::Varchar(_) | SqlType::Unknown) => {
+            left.clone()
+        }
+        (SqlType::Varchar(_), SqlType::Char(_)) => SqlType::BPCHAR,
         _ if left.is_string() => SqlType::Text,
         _ if left.is_integer() && matches!(right, SqlType::Numeric(_)) => SqlType::Numeric(None),
         _ if left.is_numeric() && !left.is_float() && right.is_float() => SqlType::Float8,

@@ -3,6 +3,8 @@
 use super::after_sort::{ARRIVAL, arrival};
 use super::aggregates::sort;
 use super::binder::{Binder, Bound, OutputColumn, unnested};
+use super::casts::one_of_several;
+use super::equality::is_keyed_expr;
 use super::errors::from_datafusion;
 use super::expressions::Site;
 use super::names::fold;
@@ -163,7 +165,12 @@ impl Binder<'_> {
             if ctids.contains(&columns.len()) {
                 self.ctid_columns.insert(internal.clone());
             }
-            exprs.push(item.value.expr.alias(internal.clone()));
+            let mut value = item.value.expr;
+            // The result of an aggregate or of a set does not tell that it is a `bpchar`.
+            if item.value.ty == SqlType::BPCHAR && !is_keyed_expr(&value, plan.schema()) {
+                value = one_of_several(value, &item.value.ty);
+            }
+            exprs.push(value.alias(internal.clone()));
             columns.push(OutputColumn {
                 name: item.name,
                 internal,

@@ -24,6 +24,7 @@ use crate::functions::Volatility;
 use crate::monitor::databases::Spills;
 use crate::response::{RowChunk, RowSet, RowSource};
 use datafusion::common::ParamValues;
+use datafusion::common::metadata::ScalarAndMetadata;
 use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::{SessionState, SessionStateBuilder, TaskContext};
@@ -402,9 +403,10 @@ fn parameter_values(types: &[SqlType], params: &[Datum]) -> Result<ParamValues> 
         // A value of another type is for another part of the statement: this query has no use for
         // the parameter, so its type was never found.
         let unused = || crate::arrow_bridge::null_scalar(ty);
-        values.push(scalar_value(value, ty).unwrap_or_else(|_| unused()));
+        let value = scalar_value(value, ty).unwrap_or_else(|_| unused());
+        values.push(ScalarAndMetadata::new(value, super::binder::told_type(ty)));
     }
-    Ok(ParamValues::from(values))
+    Ok(ParamValues::List(values))
 }
 
 pub(super) fn bind_parameters(
