@@ -116,11 +116,13 @@ pub fn same_values(a: &[Datum], b: &[Datum], positions: &[usize]) -> bool {
         .all(|position| crate::functions::comparison::same(&a[*position], &b[*position], false))
 }
 
-/// Whether a value is written differently, though it may be equal: by `citext` or a nondeterministic collation.
+/// Whether a value is written differently, though it may be equal: by `citext`, a nondeterministic collation, or as `1.0` is to `1.00`.
 fn is_respelled(a: &[Datum], b: &[Datum], positions: &[usize]) -> bool {
-    positions.iter().any(
-        |at| matches!((&a[*at], &b[*at]), (Datum::Packed(a), Datum::Packed(b)) if a.bytes != b.bytes),
-    )
+    positions.iter().any(|at| match (&a[*at], &b[*at]) {
+        (Datum::Packed(a), Datum::Packed(b)) => a.bytes != b.bytes,
+        (Datum::Numeric(a), Datum::Numeric(b)) => a.scale() != b.scale(),
+        _ => false,
+    })
 }
 
 impl<'a> Writer<'a> {
@@ -251,7 +253,7 @@ impl<'a> Writer<'a> {
         for (number, incoming) in prepared.incoming.iter().enumerate() {
             let columns = &incoming.key.referenced_columns;
             if !same_values(old, &new, columns)
-                || incoming.key.on_update == ReferentialAction::Cascade
+                || incoming.key.on_update != ReferentialAction::NoAction
                     && is_respelled(old, &new, columns)
             {
                 self.pending.push_back(Pending::Parent {
