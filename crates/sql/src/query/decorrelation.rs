@@ -142,7 +142,11 @@ fn passes(plan: &LogicalPlan, is_grouped: bool) -> bool {
                     LogicalPlan::Filter(_) | LogicalPlan::SubqueryAlias(_)
                 )
                 && !free_references(&filter.input).is_empty();
+            // The join that it makes of a subquery here would not pass on the columns that the conditions below need.
+            let is_join =
+                has_tests(&filter.predicate) && !free_references(&filter.input).is_empty();
             !hides_columns
+                && !is_join
                 && split_conjunction(&filter.predicate).into_iter().all(fits)
                 && passes(&filter.input, is_grouped)
         }
@@ -180,6 +184,12 @@ fn can_move(term: &Expr) -> bool {
         })
     };
     matches!(term.exists(stays), Ok(false))
+}
+
+/// Whether an expression has a subquery that is no scalar one.
+fn has_tests(expr: &Expr) -> bool {
+    let is_test = |it: &Expr| subquery_in(it).is_some() && !matches!(it, Expr::ScalarSubquery(_));
+    expr.exists(|it| Ok(is_test(it))).unwrap_or(true)
 }
 
 /// `column = outer value`, where equal values have the same Arrow form.
