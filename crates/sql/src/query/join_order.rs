@@ -2,7 +2,7 @@
 //!
 //! `from a, b, c where a.id = c.a and b.id = c.b`, joined as it is written, begins with every pair of rows of `a`
 //! and `b`. This rule takes the tables and the conditions of such inner joins apart, and joins to what it has the
-//! first table that an equality leads to.
+//! first table that an equality leads to. Tables that no condition ties to those are joined by themselves, and the products come last.
 //!
 //! It stands in the place of DataFusion's `eliminate_cross_join`, which forgets an equality of ON when one side
 //! needs several tables and those are not joined first. Here no condition can get lost: each is a key of one
@@ -116,10 +116,10 @@ impl OptimizerRule for JoinOrder {
             }
             joins => parts.take(joins),
         }
-        let mut tables = std::mem::take(&mut parts.tables);
-        let mut joined = tables.remove(0);
-        while !tables.is_empty() {
-            joined = parts.join_next(joined, &mut tables)?;
+        let mut groups = parts.groups()?;
+        let mut joined = groups.remove(0);
+        while !groups.is_empty() {
+            joined = parts.join_next(joined, &mut groups)?;
         }
         if joined.schema() != &schema {
             joined = LogicalPlan::Projection(Projection::new_from_schema(Arc::new(joined), schema));
@@ -211,6 +211,29 @@ impl Parts {
             }
             table => self.tables.push(table),
         }
+    }
+
+    /// The tables, joined as far as conditions tie them together.
+    fn groups(&mut self) -> Result<Vec<LogicalPlan>> {
+        let mut tables = std::mem::take(&mut self.tables);
+        let mut groups = Vec::new();
+        while !tables.is_empty() {
+            let mut group = tables.remove(0);
+            while self.ties(&group, &tables) {
+                group = self.join_next(group, &mut tables)?;
+            }
+            groups.push(group);
+        }
+        Ok(groups)
+    }
+
+    /// Whether a condition reads both `group` and one of `tables`.
+    fn ties(&self, group: &LogicalPlan, tables: &[LogicalPlan]) -> bool {
+        self.conditions.iter().any(|condition| {
+            let columns = condition.column_refs();
+            let reads = |plan: &LogicalPlan| columns.iter().any(|it| plan.schema().has_column(it));
+            reads(group) && tables.iter().any(reads)
+        })
     }
 
     /// Joins the first of `tables` that has a key with `left`, or else the first.
