@@ -6,7 +6,9 @@
 
 use super::quantified::subquery_of;
 use crate::query::errors::from_datafusion;
+use crate::walk::{Walk, WalkPlan};
 use datafusion::arrow::datatypes::{DataType, FieldRef};
+use datafusion::common::tree_node::{Transformed, TransformedResult};
 use datafusion::common::{Column, Result as DfResult, UnnestOptions};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, LogicalPlan, LogicalPlanBuilder, Projection, ReturnFieldArgs,
@@ -25,11 +27,34 @@ pub(crate) fn may_be_empty(subquery: Subquery) -> types::Result<Subquery> {
 
 /// The subquery of one column, which may be NULL.
 pub(super) fn nullable(subquery: Subquery) -> DfResult<Subquery> {
-    let plan = subquery.subquery.as_ref();
-    let (qualifier, field) = plan.schema().qualified_field(0);
-    if field.is_nullable() {
-        return Ok(subquery);
+    match subquery.subquery.schema().field(0).is_nullable() {
+        true => Ok(subquery),
+        false => kept_nullable(&subquery.subquery),
     }
+}
+
+/// A plan whose scalar subqueries may still be NULL once it is optimised. DataFusion may find out that a column never is, as when
+/// it makes an inner join of an outer one, and would then answer `(SELECT …) IS NULL` without a look at the rows
+/// (`findings/datafusion-empty-subquery-not-null.sh`).
+pub(super) fn despite_optimiser(plan: LogicalPlan) -> DfResult<LogicalPlan> {
+    let kept = |part: Expr| match part {
+        // The others become outer joins before that.
+        Expr::ScalarSubquery(it)
+            if it.outer_ref_columns.is_empty() && !always_has_a_row(&it.subquery) =>
+        {
+            // Behind a name a constant is not merged into the call, which would then be computed while planning.
+            let rows = LogicalPlanBuilder::from(it.subquery).alias("only row")?;
+            let subquery = kept_nullable(rows.plan())?;
+            Ok(Transformed::yes(Expr::ScalarSubquery(subquery)))
+        }
+        other => Ok(Transformed::no(other)),
+    };
+    plan.transform_up_throughout(|step| step.transform_expressions(|it| it.transform_up(kept)))
+        .data()
+}
+
+fn kept_nullable(plan: &LogicalPlan) -> DfResult<Subquery> {
+    let (qualifier, field) = plan.schema().qualified_field(0);
     let value = maybe_null(Expr::Column((qualifier, field).into()));
     let value = value.alias_qualified(qualifier.cloned(), field.name());
     let plan = LogicalPlanBuilder::from(plan.clone())
