@@ -47,6 +47,9 @@ pub(super) fn register(registry: &mut Registry) {
     d.strict("random_normal() float8", |context, _| {
         Ok(Datum::Float8(normal(context)))
     });
+    d.strict("random_normal(float8) float8", |context, args| {
+        Ok(Datum::Float8(normal(context) + float8(args, 0)?))
+    });
     d.strict("random_normal(float8, float8) float8", |context, args| {
         let value = normal(context) * float8(args, 1)? + float8(args, 0)?;
         Ok(Datum::Float8(value))

@@ -4,11 +4,11 @@
 //! are open (`findings/datafusion-guard-depends-on-share.sh`). But it computes a branch of CASE only for the rows that take it. So
 //! such terms become branches, wherever they stand, when the logical optimiser has done its work.
 
-use super::expressions::{balanced, binary_expr};
+use super::expressions::balanced;
 use super::subexpressions::has_more_parts;
 use crate::walk::{Walk, WalkPlan};
+use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
-use datafusion::common::{Result, ScalarValue};
 use datafusion::logical_expr::expr::Case;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{split_binary_owned, split_conjunction};
@@ -16,16 +16,8 @@ use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, lit};
 
 /// Calls that fail only by overflow. They are computed for all rows, which is faster than to pick some.
 const ARITHMETIC: [&str; 3] = ["op +", "op -", "op *"];
-/// A term of more parts is not written twice, and so has no guard where NULL matters. Nested terms would double at each level.
-const MAX_DOUBLED_PARTS: usize = 2_000;
-
-/// What is asked of a condition.
-#[derive(Clone, Copy)]
-enum Asked {
-    /// NULL is as good as false.
-    Passes,
-    Value,
-}
+/// A condition of more parts is not written twice, as its guards need where NULL matters. Nested ones would double at each level.
+const MAX_DOUBLED_PARTS: usize = 200;
 
 /// The plan with such branches. It is not to be simplified any more.
 pub(super) fn guarded(plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -33,31 +25,34 @@ pub(super) fn guarded(plan: LogicalPlan) -> Result<LogicalPlan> {
 }
 
 fn guard_step(step: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
-    let names = NamePreserver::new(&step);
-    let mut item = |item: Expr| {
-        if !needs_guard(&item) {
-            return Ok(Transformed::no(item));
-        }
-        let name = names.save(&item);
-        Ok(Transformed::yes(name.restore(in_turn(item, Asked::Value)?)))
-    };
     match step {
         LogicalPlan::Filter(mut filter) if needs_guard(&filter.predicate) => {
             filter.predicate = behind_plain_terms(filter.predicate)?;
             Ok(Transformed::yes(LogicalPlan::Filter(filter)))
         }
-        LogicalPlan::Join(mut join) if join.filter.as_ref().is_some_and(needs_guard) => {
-            let filter = join.filter.map(|it| in_turn(it, Asked::Passes));
-            join.filter = filter.transpose()?;
+        LogicalPlan::Join(mut join) => {
+            join.filter = join.filter.map(as_test).transpose()?;
+            let keys = (join.on.into_iter()).map(|(a, b)| Ok((as_value(a)?, as_value(b)?)));
+            join.on = keys.collect::<Result<_>>()?;
             Ok(Transformed::yes(LogicalPlan::Join(join)))
         }
         LogicalPlan::Projection(_)
         | LogicalPlan::Aggregate(_)
         | LogicalPlan::Window(_)
-        | LogicalPlan::Sort(_) => step.transform_expressions(|expr| match expr {
-            Expr::GroupingSet(_) => expr.map_children(&mut item),
-            _ => item(expr),
-        }),
+        | LogicalPlan::Sort(_) => {
+            let names = NamePreserver::new(&step);
+            let mut item = |item: Expr| {
+                if !needs_guard(&item) {
+                    return Ok(Transformed::no(item));
+                }
+                let name = names.save(&item);
+                Ok(Transformed::yes(name.restore(as_value(item)?)))
+            };
+            step.transform_expressions(|expr| match expr {
+                Expr::GroupingSet(_) => expr.map_children(&mut item),
+                _ => item(expr),
+            })
+        }
         _ => Ok(Transformed::no(step)),
     }
 }
@@ -66,65 +61,113 @@ fn guard_step(step: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
 fn behind_plain_terms(condition: Expr) -> Result<Expr> {
     let terms = split_conjunction(&condition);
     if !terms.iter().skip(1).any(|it| has_call(it)) {
-        return in_turn(condition, Asked::Passes);
+        return as_test(condition);
     }
     let mut all = Vec::from_iter(terms.into_iter().filter(|it| !has_call(it)).cloned());
-    all.push(in_turn(condition, Asked::Passes)?);
+    all.push(as_test(condition)?);
     Ok(balanced(all, Operator::And))
 }
 
-fn in_turn(expr: Expr, asked: Asked) -> Result<Expr> {
-    let Some(operator) = junction(&expr).map(|it| it.op) else {
-        let inner = expr.transform_down(|part| match junction(&part) {
-            Some(_) => in_turn(part, Asked::Value)
-                .map(|it| Transformed::new(it, true, TreeNodeRecursion::Jump)),
-            None => Ok(Transformed::no(part)),
-        });
-        return inner.data();
+/// A condition with guards, for a place where NULL is as good as false.
+fn as_test(condition: Expr) -> Result<Expr> {
+    Ok(in_turn(with_guarded_terms(condition)?, true))
+}
+
+/// An expression with guards, and with the same value.
+fn as_value(expr: Expr) -> Result<Expr> {
+    let done = |expr| Ok(Transformed::new(expr, true, TreeNodeRecursion::Jump));
+    let test = |condition: Box<Expr>| as_test(*condition).map(Box::new);
+    let guarded = expr.transform_down(|part| match part {
+        Expr::Case(case) if case.expr.as_deref().is_none_or(|it| *it == lit(true)) => {
+            let branches = case.when_then_expr.into_iter();
+            let branches = branches.map(|(when, then)| Ok((test(when)?, as_value(*then)?.into())));
+            let otherwise = case.else_expr.map(|it| as_value(*it).map(Box::new));
+            let branches = branches.collect::<Result<_>>()?;
+            let otherwise = otherwise.transpose()?;
+            done(Expr::Case(Case::new(case.expr, branches, otherwise)))
+        }
+        Expr::AggregateFunction(mut call) if call.params.filter.is_some() => {
+            let filter = call.params.filter.take();
+            let mut part = as_value(Expr::AggregateFunction(call))?;
+            if let Expr::AggregateFunction(call) = &mut part {
+                call.params.filter = filter.map(test).transpose()?;
+            }
+            done(part)
+        }
+        part if junction(&part).is_some() => done(with_null(with_guarded_terms(part)?)?),
+        part => Ok(Transformed::no(part)),
+    });
+    guarded.data()
+}
+
+/// The same ANDs and ORs, with guards within their terms.
+fn with_guarded_terms(condition: Expr) -> Result<Expr> {
+    let guarded = condition.transform_down(|part| match junction(&part) {
+        Some(_) => Ok(Transformed::no(part)),
+        None => Ok(Transformed::new(
+            as_value(part)?,
+            true,
+            TreeNodeRecursion::Jump,
+        )),
+    });
+    guarded.data()
+}
+
+/// Asks whether the condition is true, and then whether it is false. If it cannot be written twice, its sides may be.
+fn with_null(condition: Expr) -> Result<Expr> {
+    if junction(&condition).is_none() || !needs_guard(&condition) {
+        return Ok(condition);
+    }
+    if condition.is_volatile() || has_more_parts(&condition, MAX_DOUBLED_PARTS) {
+        let sides = condition.map_children(|side| with_null(side).map(Transformed::yes));
+        return sides.data();
+    }
+    let branch = |value| (in_turn(condition.clone(), value).into(), lit(value).into());
+    let branches = vec![branch(true), branch(false)];
+    Ok(Expr::Case(Case::new(None, branches, None)))
+}
+
+/// What is true where the condition has this value, and otherwise false or NULL.
+fn in_turn(condition: Expr, value: bool) -> Expr {
+    let operator = junction(&condition).map(|it| it.op);
+    let Some(operator) = operator.filter(|_| needs_guard(&condition)) else {
+        return if value { condition } else { !condition };
+    };
+    // One term is enough to make an OR true, or an AND false.
+    let one_settles = value == (operator == Operator::Or);
+    let joint = if one_settles {
+        Operator::Or
+    } else {
+        Operator::And
     };
     // Terms without calls are computed together with the one before them.
     let mut turns: Vec<Vec<Expr>> = Vec::new();
-    for term in split_binary_owned(expr, operator) {
+    for term in split_binary_owned(condition, operator) {
         match turns.last_mut() {
-            Some(last) if !has_call(&term) => last.push(term),
-            _ => turns.push(vec![in_turn(term, asked)?]),
+            Some(last) if !has_call(&term) => last.push(in_turn(term, value)),
+            _ => turns.push(vec![in_turn(term, value)]),
         }
     }
-    let turns = turns.into_iter().map(|terms| balanced(terms, operator));
-    Ok(by_halves(turns.collect(), operator, asked))
+    let turns = turns.into_iter().map(|terms| balanced(terms, joint));
+    by_halves(turns.collect(), one_settles)
 }
 
 /// The time that DataFusion takes to make a CASE may double with each one that it is nested in. So the terms form no chain.
-fn by_halves(mut turns: Vec<Expr>, operator: Operator, asked: Asked) -> Expr {
+fn by_halves(mut turns: Vec<Expr>, one_settles: bool) -> Expr {
     if turns.len() == 1 {
         return turns.remove(0);
     }
     let second = turns.split_off(turns.len() / 2);
-    let left = by_halves(turns, operator, asked);
-    let right = by_halves(second, operator, asked);
-    // The value of `left` that settles the matter.
-    let settling = operator == Operator::Or;
-    let case = |operand: Option<Expr>, branches: Vec<(Expr, Expr)>, otherwise: Expr| {
-        let boxed = |(test, result)| (Box::new(test), Box::new(result));
-        Expr::Case(Case::new(
-            operand.map(Box::new),
-            branches.into_iter().map(boxed).collect(),
-            Some(Box::new(otherwise)),
-        ))
+    let (left, right) = (
+        by_halves(turns, one_settles),
+        by_halves(second, one_settles),
+    );
+    let (then, otherwise) = match one_settles {
+        true => (lit(true), right),
+        false => (right, lit(false)),
     };
-    match asked {
-        Asked::Passes if settling => case(None, vec![(left, lit(true))], right),
-        Asked::Passes => case(None, vec![(left, right)], lit(false)),
-        Asked::Value if has_more_parts(&right, MAX_DOUBLED_PARTS) => {
-            binary_expr(left, operator, right)
-        }
-        Asked::Value => {
-            let null = Expr::Literal(ScalarValue::Boolean(None), None);
-            let after_null = binary_expr(null, operator, right.clone());
-            let branches = vec![(lit(settling), lit(settling)), (lit(!settling), right)];
-            case(Some(left), branches, after_null)
-        }
-    }
+    let branches = vec![(left.into(), then.into())];
+    Expr::Case(Case::new(None, branches, Some(otherwise.into())))
 }
 
 /// The expression, if it is an AND or an OR.

@@ -1,15 +1,15 @@
 //! The order of the terms of WHERE, ON and HAVING.
 //!
 //! PostgreSQL tests cheap terms first (`order_qual_clauses`). So `value::int > 5 AND kind = 'number'` converts only numbers there, and
-//! programs rely on that without knowing. Here the terms that cannot fail come first, and those that run a user's routine last.
+//! programs rely on that without knowing. Here the terms that cannot fail come first.
 //!
-//! **Guarantee:** within each of the three classes the terms stay as they are written. Only the terms of one written condition change
-//! places, so none overtakes a policy.
+//! **Guarantee:** the terms that may fail stay in the order written, so none loses a guard. Only the terms of one written condition
+//! change places, so none overtakes a policy.
 
 use super::CastUdf;
 use super::expressions::balanced;
 use super::functions::FunctionUdf;
-use super::in_order::{has_call, is_repeatable};
+use super::in_order::is_repeatable;
 use super::nested::subquery_in;
 use crate::walk::Walk;
 use datafusion::logical_expr::expr::ScalarFunction;
@@ -17,8 +17,8 @@ use datafusion::logical_expr::utils::{split_conjunction, split_conjunction_owned
 use datafusion::logical_expr::{Expr, Operator};
 use types::SqlType;
 
-/// Built-in functions that have a value for all arguments, and by which rows of one kind are commonly picked.
-const TOTAL: [&str; 20] = [
+/// Built-in functions by which rows of one kind are commonly picked. They fail only for `bytea`, and for `\u0000` in a `json`.
+const TOTAL: [&str; 19] = [
     "btrim",
     "cardinality",
     "char_length",
@@ -36,39 +36,28 @@ const TOTAL: [&str; 20] = [
     "op = any",
     "op ?",
     "op @>",
-    "pg_input_is_valid",
     "starts_with",
     "upper",
 ];
-/// Those that fail only for a wrong pattern, which is their second argument.
-const MATCHING: [&str; 4] = ["op !~", "op !~*", "op ~", "op ~*"];
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Class {
-    Safe,
-    MayFail,
-    Routine,
-}
+/// Those that fail only for a wrong pattern or type, which is their second argument.
+const MATCHING: [&str; 5] = ["op !~", "op !~*", "op ~", "op ~*", "pg_input_is_valid"];
 
 /// The same condition, with its terms in the order in which they are to be tested. One with a volatile call stays as it is.
 pub(crate) fn safe_terms_first(condition: Expr) -> Expr {
     let terms = split_conjunction(&condition);
-    if terms.len() < 2 || terms.into_iter().map(class).is_sorted() || !is_repeatable(&condition) {
+    if terms.len() < 2
+        || terms.into_iter().map(has_failing_part).is_sorted()
+        || !is_repeatable(&condition)
+    {
         return condition;
     }
     let mut terms = split_conjunction_owned(condition);
-    terms.sort_by_cached_key(class);
+    terms.sort_by_cached_key(has_failing_part);
     balanced(terms, Operator::And)
 }
 
-fn class(term: &Expr) -> Class {
-    if has_call(term, |it| it.callee.as_ref().is_some_and(|it| it.waits())) {
-        Class::Routine
-    } else if term.exists(|part| Ok(may_fail(part))).unwrap_or(true) {
-        Class::MayFail
-    } else {
-        Class::Safe
-    }
+fn has_failing_part(term: &Expr) -> bool {
+    term.exists(|part| Ok(may_fail(part))).unwrap_or(true)
 }
 
 /// By itself, and for some rows only.
@@ -90,10 +79,11 @@ fn is_total(call: &ScalarFunction) -> bool {
         let widens = cast.from.is_numeric() && cast.to == SqlType::Numeric(None);
         return cast.rules.is_none() && (is_text || widens || cast.text_order().is_some());
     }
-    let own = FunctionUdf::of(&call.func).map(|it| &it.function);
-    own.is_some_and(|own| {
+    FunctionUdf::of(&call.func).is_some_and(|own| {
+        let name = &own.function.name;
         let has_fixed_pattern = || !call.args[1..].iter().any(reads_rows);
-        own.callee.is_none()
-            && (TOTAL.contains(&own.name) || MATCHING.contains(&own.name) && has_fixed_pattern())
+        own.function.callee.is_none()
+            && !own.argument_types.contains(&SqlType::Bytea)
+            && (TOTAL.contains(name) || MATCHING.contains(name) && has_fixed_pattern())
     })
 }
