@@ -16,7 +16,7 @@ use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, lit};
 
 /// Calls that fail only by overflow. They are computed for all rows, which is faster than to pick some.
 const ARITHMETIC: [&str; 3] = ["op +", "op -", "op *"];
-/// A condition of more parts is not written twice, as its guards need where NULL matters. Nested ones would double at each level.
+/// Where NULL matters, guards write a condition twice. A larger one stays as it is, or nested ones would double at each level.
 const MAX_DOUBLED_PARTS: usize = 200;
 
 /// The plan with such branches. It is not to be simplified any more.

@@ -3,8 +3,8 @@
 //! PostgreSQL tests cheap terms first (`order_qual_clauses`). So `value::int > 5 AND kind = 'number'` converts only numbers there, and
 //! programs rely on that without knowing. Here the terms that cannot fail come first.
 //!
-//! **Guarantee:** the terms that may fail stay in the order written, so none loses a guard. Only the terms of one written condition
-//! change places, so none overtakes a policy.
+//! **Guarantee:** the terms that may fail stay in the order written; `\u0000` in a `json` is the one failure that is not
+//! foreseen. Only the terms of one written condition change places, so none overtakes a policy.
 
 use super::CastUdf;
 use super::expressions::balanced;
