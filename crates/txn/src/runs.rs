@@ -7,7 +7,7 @@
 //! that hold them.
 
 use crate::kv::Key;
-use rpds::RedBlackTreeMapSync;
+use imbl::OrdMap;
 use std::ops::Bound;
 
 /// Runs searched in every lookup. Loads whose order has nothing to do with the key do not profit
@@ -15,7 +15,7 @@ use std::ops::Bound;
 const MOST_RUNS: usize = 8;
 
 /// A batch: its keys ascend, all different, at least one.
-pub(crate) trait Batch {
+pub(crate) trait Batch: Clone {
     fn keys(&self) -> &[Key];
 }
 
@@ -26,7 +26,7 @@ impl Batch for std::sync::Arc<[Key]> {
 }
 
 /// Batches by their first keys. A clone shares all of it.
-type Run<B> = RedBlackTreeMapSync<Key, B>;
+type Run<B> = OrdMap<Key, B>;
 
 /// See the module.
 #[derive(Clone, Debug)]
@@ -68,7 +68,7 @@ impl<B: Batch> Runs<B> {
             self.runs.push(Run::default());
             self.runs.len() - 1
         });
-        self.runs[place].insert_mut(first.clone(), batch);
+        self.runs[place].insert(first.clone(), batch);
         Ok(())
     }
 
@@ -80,7 +80,7 @@ impl<B: Batch> Runs<B> {
             return false;
         };
         self.len -= keys;
-        self.runs[number].remove_mut(first);
+        self.runs[number].remove(first);
         if self.runs[number].is_empty() {
             self.runs.remove(number);
         }
@@ -112,7 +112,7 @@ impl<B: Batch> Runs<B> {
     ) -> impl Iterator<Item = impl DoubleEndedIterator<Item = &'a B> + 'a> + 'a {
         self.runs.iter().map(move |run| {
             let inside = (Bound::Excluded(start), Bound::Excluded(end));
-            let inside = (start < end).then(|| run.range::<[u8], _>(inside));
+            let inside = (start < end).then(|| run.range::<_, [u8]>(inside));
             let inside = inside.into_iter().flatten().map(|(_, batch)| batch);
             upto(run, start).into_iter().chain(inside)
         })
@@ -129,7 +129,7 @@ impl<B: Batch> Runs<B> {
 /// The last batch that begins at the key or before it.
 fn upto<'a, B>(run: &'a Run<B>, key: &[u8]) -> Option<&'a B> {
     let before = (Bound::Unbounded, Bound::Included(key));
-    let (_, batch) = run.range::<[u8], _>(before).next_back()?;
+    let (_, batch) = run.range::<_, [u8]>(before).next_back()?;
     Some(batch)
 }
 

@@ -1,4 +1,4 @@
-//! What a transaction has written and keeps in memory, in key order: single writes in a map, and batches of new rows
+//! What a transaction has written and keeps in memory, in key order: single writes in a B-tree, and batches of new rows
 //! beside it. Where both have a key, the map's write is the later one.
 //!
 //! Both are persistent: a clone shares everything, and a write after it copies the path to one leaf. So a statement may
@@ -7,7 +7,7 @@
 use crate::fresh::FreshRows;
 use crate::kv::{Key, Span, Value};
 use crate::runs::Runs;
-use rpds::RedBlackTreeMapSync;
+use imbl::OrdMap;
 use std::iter::Peekable;
 use std::ops::Bound;
 
@@ -17,7 +17,7 @@ type Source<'a> = Peekable<Box<dyn Iterator<Item = Writing<'a>> + 'a>>;
 /// See the module. `None` deletes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Writes {
-    map: RedBlackTreeMapSync<Key, Option<Value>>,
+    map: OrdMap<Key, Option<Value>>,
     fresh: Runs<FreshRows>,
 }
 
@@ -28,7 +28,7 @@ impl Writes {
 
     /// Keys written; one that came in a batch and was written again counts twice.
     pub(crate) fn len(&self) -> usize {
-        self.map.size() + self.fresh.len()
+        self.map.len() + self.fresh.len()
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Option<Option<&Value>> {
@@ -43,25 +43,19 @@ impl Writes {
 
     /// Returns what the map had for the key before.
     pub(crate) fn insert(&mut self, key: Key, value: Option<Value>) -> Option<Option<Value>> {
-        let before = self.map.get(&key).cloned();
-        self.map.insert_mut(key, value);
-        before
+        self.map.insert(key, value)
     }
 
     /// Takes a write out of the map; what a batch has for the key shows again.
     pub(crate) fn remove(&mut self, key: &Key) -> Option<Option<Value>> {
-        let before = self.map.get(key).cloned();
-        if before.is_some() {
-            self.map.remove_mut(key);
-        }
-        before
+        self.map.remove(key)
     }
 
     pub(crate) fn holds_any(&self, keys: &[Key]) -> bool {
         let (Some(first), Some(last)) = (keys.first(), keys.last()) else {
             return false;
         };
-        !self.map.is_empty() && self.map.range::<Key, _>(first..=last).next().is_some() && {
+        !self.map.is_empty() && self.map.range::<_, Key>(first..=last).next().is_some() && {
             keys.iter().any(|key| self.map.contains_key(key))
         } || self.fresh.holds_any(keys)
     }
@@ -70,7 +64,7 @@ impl Writes {
     pub(crate) fn add(&mut self, rows: FreshRows) {
         if let Err(rows) = self.fresh.add(rows) {
             for (key, value) in rows.rows() {
-                self.map.insert_mut(key.clone(), Some(value.clone()));
+                self.map.insert(key.clone(), Some(value.clone()));
             }
         }
     }
@@ -80,7 +74,7 @@ impl Writes {
         let first = rows.keys().first();
         if first.is_some_and(|first| !self.fresh.remove(first)) {
             for key in rows.keys().iter() {
-                self.map.remove_mut(key);
+                self.map.remove(key);
             }
         }
     }
@@ -99,7 +93,7 @@ impl Writes {
         }
         let (start, end) = (&span.start[..], &span.end[..]);
         let range = (Bound::Included(start), Bound::Excluded(end));
-        let map = self.map.range::<[u8], _>(range);
+        let map = self.map.range::<_, [u8]>(range);
         let map = map.map(|(key, value)| (key, value.as_ref()));
         if self.fresh.is_empty() {
             return match reverse {

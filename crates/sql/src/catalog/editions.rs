@@ -12,7 +12,7 @@ use super::descriptor::{Descriptor, ObjectId};
 use super::row_types::DERIVED_ID_STEP;
 use super::temporary::{is_temporary, own_schema};
 use crate::access::{Object, ObjectKind};
-use rpds::RedBlackTreeMapSync;
+use imbl::OrdMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The part of roles and databases. Others go by the id of their database or schema.
@@ -26,7 +26,7 @@ static NEXT_CHANGE: AtomicU64 = AtomicU64::new(1);
 pub struct Edition([u64; 3]);
 
 /// The number of each part's last change.
-pub(super) type LastChanges = RedBlackTreeMapSync<ObjectId, u64>;
+pub(super) type LastChanges = OrdMap<ObjectId, u64>;
 
 impl Catalog {
     /// For a session in this database, with this path.
@@ -49,13 +49,13 @@ impl Catalog {
         if let Some(part) = part.or(self.role(oid).map(|_| CLUSTER)) {
             self.note_change(part);
             // Nothing can be named in a database or schema that is gone.
-            self.last_changes.remove_mut(&oid);
+            self.last_changes.remove(&oid);
         }
     }
 
     fn note_change(&mut self, part: ObjectId) {
         self.last_change = NEXT_CHANGE.fetch_add(1, Ordering::Relaxed);
-        self.last_changes.insert_mut(part, self.last_change);
+        self.last_changes.insert(part, self.last_change);
     }
 
     fn part_of(&self, object: &Object<'_>) -> ObjectId {

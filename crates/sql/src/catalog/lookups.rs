@@ -9,7 +9,7 @@ use super::descriptor::{ObjectId, Sequence, Table, View};
 use super::reads::{Read, note};
 use super::row_types::{DERIVED_ID_STEP, relation_of_rows};
 use crate::query::type_names::kept_id;
-use rpds::RedBlackTreeSetSync;
+use imbl::OrdSet;
 use rustc_hash::FxBuildHasher;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -17,7 +17,7 @@ use std::hash::BuildHasher;
 use std::sync::Arc;
 
 #[derive(Clone, Default)]
-pub(super) struct Lookups(RedBlackTreeSetSync<(Key, ObjectId)>);
+pub(super) struct Lookups(OrdSet<(Key, ObjectId)>);
 
 /// Without the shape of the tree, which depends on the order of changes.
 impl fmt::Debug for Lookups {
@@ -116,10 +116,10 @@ impl Catalog {
         change(self);
         let now = self.keys_of(oid);
         for key in before.difference(&now) {
-            self.lookups.0.remove_mut(&(*key, oid));
+            self.lookups.0.remove(&(*key, oid));
         }
         for key in now.difference(&before) {
-            self.lookups.0.insert_mut((*key, oid));
+            self.lookups.0.insert((*key, oid));
         }
     }
 

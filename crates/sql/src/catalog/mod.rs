@@ -42,10 +42,10 @@ pub mod xmin;
 use crate::access::roles;
 use descriptor::*;
 use id_map::IdMap;
+use imbl::OrdMap;
 use lookups::{Key, Lookups};
 use reads::{Read, note};
 use relation_names::RelationNames;
-use rpds::RedBlackTreeMapSync;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use types::{Error, Result, SqlState, Timestamp};
@@ -105,11 +105,11 @@ pub struct Catalog {
     /// Indexes have a name and an object id of their own.
     relation_names: RelationNames,
     /// Index object id → its table's.
-    index_tables: RedBlackTreeMapSync<ObjectId, ObjectId>,
+    index_tables: OrdMap<ObjectId, ObjectId>,
     /// The same for constraints.
-    constraint_tables: RedBlackTreeMapSync<ObjectId, ObjectId>,
+    constraint_tables: OrdMap<ObjectId, ObjectId>,
     /// Referenced table → referencing tables.
-    referencing: RedBlackTreeMapSync<ObjectId, Vec<ObjectId>>,
+    referencing: OrdMap<ObjectId, Vec<ObjectId>>,
     /// Tables whose row types are, or once were, those of columns.
     column_types: BTreeSet<ObjectId>,
     newest: Timestamp,
@@ -177,19 +177,16 @@ impl Catalog {
                     .claim(table.schema, &table.name, table.oid);
                 for (name, oid) in table_index_names(&table) {
                     self.relation_names.claim(table.schema, name, oid);
-                    self.index_tables.insert_mut(oid, table.oid);
+                    self.index_tables.insert(oid, table.oid);
                 }
                 for key in &table.foreign_keys {
-                    match self.referencing.get_mut(&key.referenced_table) {
-                        Some(from) if from.contains(&table.oid) => {}
-                        Some(from) => from.push(table.oid),
-                        None => self
-                            .referencing
-                            .insert_mut(key.referenced_table, vec![table.oid]),
+                    let from = self.referencing.entry(key.referenced_table).or_default();
+                    if !from.contains(&table.oid) {
+                        from.push(table.oid);
                     }
                 }
                 for oid in table.constraint_oids() {
-                    self.constraint_tables.insert_mut(oid, table.oid);
+                    self.constraint_tables.insert(oid, table.oid);
                 }
                 if let Some(view) = table.defining_view() {
                     self.materialized.insert(table.oid, Arc::new(view));
@@ -221,18 +218,18 @@ impl Catalog {
         if let Some(table) = self.tables.remove(&oid) {
             self.materialized.remove(&oid);
             for constraint in table.constraint_oids() {
-                self.constraint_tables.remove_mut(&constraint);
+                self.constraint_tables.remove(&constraint);
             }
             self.relation_names.release(table.schema, &table.name, oid);
             for (name, index) in table_index_names(&table) {
                 self.relation_names.release(table.schema, name, index);
-                self.index_tables.remove_mut(&index);
+                self.index_tables.remove(&index);
             }
             for key in &table.foreign_keys {
                 if let Some(from) = self.referencing.get_mut(&key.referenced_table) {
                     from.retain(|referencing| *referencing != oid);
                     if from.is_empty() {
-                        self.referencing.remove_mut(&key.referenced_table);
+                        self.referencing.remove(&key.referenced_table);
                     }
                 }
             }

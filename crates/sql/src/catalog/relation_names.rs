@@ -7,13 +7,13 @@
 
 use super::descriptor::ObjectId;
 use super::reads::{Read, note};
-use rpds::RedBlackTreeMapSync;
+use imbl::OrdMap;
 use smallvec::SmallVec;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct RelationNames {
     /// (schema, name) → the relations that say so, the latest to do so last. Never empty. Copies of the catalog share it.
-    claims: RedBlackTreeMapSync<(ObjectId, String), SmallVec<[ObjectId; 2]>>,
+    claims: OrdMap<(ObjectId, String), SmallVec<[ObjectId; 2]>>,
 }
 
 impl RelationNames {
@@ -22,7 +22,7 @@ impl RelationNames {
         let mut claims = self.claims.get(&key).cloned().unwrap_or_default();
         claims.retain(|claimant| *claimant != oid);
         claims.push(oid);
-        self.claims.insert_mut(key, claims);
+        self.claims.insert(key, claims);
     }
 
     /// Takes back the claim of this object, and of no other.
@@ -31,7 +31,7 @@ impl RelationNames {
         if let Some(claims) = self.claims.get_mut(&key) {
             claims.retain(|claimant| *claimant != oid);
             if claims.is_empty() {
-                self.claims.remove_mut(&key);
+                self.claims.remove(&key);
             }
         }
     }

@@ -7,7 +7,7 @@ use super::{Pending, PreparedSet};
 use crate::catalog::descriptor::{ObjectId, Table};
 use crate::context::StatementContext;
 use crate::query::planner::Planner;
-use rpds::VectorSync;
+use imbl::Vector;
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::Arc;
 use txn::Transaction;
@@ -17,8 +17,7 @@ use types::routine::Event;
 /// Checks of deferred constraints, in the order in which they arose. A savepoint keeps a clone, which shares all.
 #[derive(Clone, Default)]
 pub struct DeferredChecks {
-    /// `None`: nothing was deferred so far. Even a vector without items is allocated.
-    checks: Option<VectorSync<Arc<StatementChecks>>>,
+    checks: Vector<Arc<StatementChecks>>,
 }
 
 /// Those of one statement.
@@ -26,18 +25,18 @@ type StatementChecks = (Arc<PreparedSet>, Backlog<Pending>);
 
 impl std::fmt::Debug for DeferredChecks {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} deferred checks", self.iter().count())
+        write!(f, "{} deferred checks", self.checks.len())
     }
 }
 
 impl DeferredChecks {
     pub fn is_empty(&self) -> bool {
-        self.checks.is_none()
+        self.checks.is_empty()
     }
 
     pub fn append(&mut self, other: DeferredChecks) {
-        for checks in other.iter() {
-            self.push(Arc::clone(checks));
+        for checks in &other.checks {
+            self.checks.push_back(Arc::clone(checks));
         }
     }
 
@@ -49,13 +48,13 @@ impl DeferredChecks {
 
     pub(super) fn add(&mut self, set: &Arc<PreparedSet>, pending: Backlog<Pending>) {
         if !pending.is_empty() {
-            self.push(Arc::new((Arc::clone(set), pending)));
+            self.checks.push_back(Arc::new((Arc::clone(set), pending)));
         }
     }
 
     /// Whether they must be renewed for a partition that another transaction has attached.
     pub fn misses_partitions(&self, now: &crate::catalog::Catalog) -> bool {
-        self.iter().any(|it| it.0.misses_partitions(now))
+        self.checks.iter().any(|it| it.0.misses_partitions(now))
     }
 
     /// The same for the planner's catalog, which the transaction may have changed since they arose: the rows on the other side of a
@@ -63,7 +62,7 @@ impl DeferredChecks {
     pub fn renewed(self, planner: &Planner<'_>, txn: &mut Transaction) -> Result<DeferredChecks> {
         let mut renewed = DeferredChecks::default();
         let mut by_table: BTreeMap<ObjectId, StatementChecks> = BTreeMap::new();
-        for statement in self.iter() {
+        for statement in &self.checks {
             let ((old, checks), mut others) = (&**statement, Backlog::default());
             for check in checks.clone().into_items() {
                 let mut check = check?;
@@ -87,15 +86,6 @@ impl DeferredChecks {
         (by_table.into_values()).for_each(|(set, checks)| renewed.add(&set, checks));
         Ok(renewed)
     }
-
-    fn push(&mut self, checks: Arc<StatementChecks>) {
-        let all = self.checks.get_or_insert_with(VectorSync::new_sync);
-        all.push_back_mut(checks);
-    }
-
-    fn iter(&self) -> impl Iterator<Item = &Arc<StatementChecks>> {
-        self.checks.iter().flatten()
-    }
 }
 
 /// Runs the checks of constraints that are not deferred any more, as the context has it, and gives back the others.
@@ -106,7 +96,7 @@ pub async fn run_deferred_checks(
     ctx: &StatementContext,
 ) -> Result<DeferredChecks> {
     let mut left = DeferredChecks::default();
-    for checks in checks.iter() {
+    for checks in &checks.checks {
         let (set, pending) = &**checks;
         let mut writer = Writer::new(set, txn, ctx);
         writer.run_checks(pending.clone()).await?;
