@@ -65,6 +65,22 @@ const REWRITTEN: &[&str] = &[
     "SELECT x.a, [json_agg|jsonb_agg](DISTINCT [x.b|x.b ORDER BY x.b DESC|(x.b, x.a)|to_jsonb(x.b)]) [|FILTER (WHERE ?x)] FROM @ x GROUP BY 1",
 ];
 
+/// Computed columns, unread joins and conditions that the row executor moves, drops or derives.
+const LAYERED: &[&str] = &[
+    "SELECT x.a, y.b FROM @ x [|LEFT|RIGHT] JOIN (SELECT [z.a|z.a + 1|z.a::bigint|#] a, [z.b * 2|coalesce(z.b, #)|#|(SELECT max(b) FROM heap WHERE a = z.b)] b \
+     FROM @ z [|LEFT] JOIN @ w ON w.a = z.b) y ON y.a = x.a [|WHERE ?x|WHERE ?y] [|ORDER BY 1, 2 LIMIT #|ORDER BY 2, 1 LIMIT #]",
+    "SELECT x.a, x.b FROM @ x LEFT JOIN @ y ON y.a = [x.a|x.b|y.b] [|AND y.b = x.b|AND y.b IS NULL] [|LEFT JOIN keyed z ON z.a = y.b]",
+    "SELECT x.a, y.b FROM @ x LEFT JOIN @ y ON y.a = x.a WHERE [|NOT] ([?y|abs(y.b) > #|coalesce(y.b, #) > 2|y.b = ANY ('{}')|x.b BETWEEN # AND y.b] [|OR ?y|OR ?x|AND ?x]) \
+     [||IS TRUE|IS NOT TRUE|IS FALSE|IS NOT FALSE|IS NULL|IS NOT NULL]",
+    "SELECT x.a, y.b FROM @ x [|LEFT] JOIN @ y ON y.a = x.b WHERE ?x AND ?y [|AND x.a = y.b] OR [|x.a = y.b AND] ?y AND ?x",
+    "SELECT x.a, x.b FROM @ x WHERE x.[a|b] [=|<] (SELECT b FROM keyed WHERE a = #) [|OR x.a = (SELECT #)]",
+    "SELECT y.a, y.b FROM @ x, @ y WHERE x.a = # AND y.[a|b] [=|>] x.b ORDER BY [1, 2|2 DESC, 1|y.a + 1, 2] LIMIT #",
+    "SELECT x.a, x.b FROM (SELECT a, b FROM @ y UNION ALL SELECT [a, b|#, a] FROM @ z) x LEFT JOIN @ w ON w.a = x.b [|WHERE ?x|WHERE ?w] ORDER BY 1, 2 LIMIT #",
+    "SELECT x.a, x.b FROM [@|(SELECT g a, g % 3 b FROM generate_series(1, 7) g)] x ORDER BY [-x.a|x.a + 1|x.b * 2], -x.a, -x.b LIMIT #",
+    "SELECT [min|max]([x.a|x.b|x.a + 1]) FROM [@|(SELECT a, b FROM @ y UNION ALL SELECT b, a FROM @ z)] x [|WHERE ?x]",
+    "SELECT x.a, y.b FROM @ x JOIN @ y ON y.a = x.a AND [y.b IN|EXISTS|NOT EXISTS] (SELECT z.a FROM @ z WHERE [?z|z.b = x.b])",
+];
+
 /// The row executor runs their bodies, and DataFusion calls them.
 const FUNCTIONS: &str = "
     CREATE FUNCTION above(n bigint) RETURNS SETOF pairs LANGUAGE sql STABLE AS 'SELECT * FROM pairs WHERE n IS NULL OR a > n';
@@ -219,6 +235,31 @@ async fn attempts_that_call_routines_change_no_rows() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn limited_unions_and_distinct_json_give_the_same_rows() {
     compare(TABLES, REWRITTEN, SEEDS / 5, "Executor: rows").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rewritten_relations_give_the_same_rows() {
+    let tables =
+        format!("{TABLES}; CREATE INDEX ON indexed ((a + 1)); CREATE INDEX ON heap ((b * 2))");
+    compare(&tables, LAYERED, SEEDS / 2, "Executor: rows").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn buckets_and_partitions_are_merged_in_order() {
+    let tables = format!(
+        "{TABLES};
+        CREATE TABLE hashed (a int PRIMARY KEY, b int) WITH (sharding = 'hash', shards = 4);
+        CREATE TABLE parted (a int PRIMARY KEY, b int) PARTITION BY HASH (a);
+        CREATE TABLE even PARTITION OF parted FOR VALUES WITH (MODULUS 2, REMAINDER 0);
+        CREATE TABLE odd PARTITION OF parted FOR VALUES WITH (MODULUS 2, REMAINDER 1);
+        CREATE INDEX ON hashed (b, a); CREATE INDEX ON parted (b);
+        INSERT INTO hashed SELECT g, nullif(g * 7 % 23, 3) FROM generate_series(0, 599) g;
+        INSERT INTO parted SELECT * FROM hashed; ANALYZE"
+    );
+    let query = "SELECT x.a, x.b, y.b FROM [hashed|parted] x LEFT JOIN keyed y ON y.a = x.b [|WHERE x.a % 3 = 1] \
+        ORDER BY [1|1 DESC|2, 1|2 DESC, 1 DESC] LIMIT # + 1 OFFSET [#|1#]";
+    // As in "Merge Append" and "merged".
+    compare(&tables, &[query], SEEDS / 5, "erge").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -505,6 +505,7 @@ impl TableCodec {
     /// NULL) and the next column within the bounds. Bounds are in the column's SQL order, whatever
     /// the key's direction; with any bound the column's NULLs are outside. A column with no bounds at
     /// all is not restricted, NULLs included. One span for each bucket that may have some.
+    /// A `lower` bound that excludes NULL lets all values pass.
     pub fn ranges(
         &self,
         access: Access,
@@ -540,6 +541,10 @@ impl TableCodec {
             let mut out = prefix.clone();
             column.encode(&mut out, value);
             out
+        };
+        let lower = match lower {
+            Bound::Excluded(Datum::Null) => Bound::Unbounded,
+            other => other,
         };
         // In key order: a descending column's upper bound comes first.
         let (first, last) = if column.descending {

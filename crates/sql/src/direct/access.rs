@@ -5,11 +5,12 @@
 //! gives a [`Cursor`] over the rows. Every condition that is not wholly expressed by the bounds stays
 //! in [`AccessPath::residual`].
 
-use super::bounds::{Converted, evaluate_bound, evaluate_equal, least_value, tighter, to_key_type};
+use super::bounds::{Ends, evaluate_ends, evaluate_equal};
 use super::choice::{Match, matching, order_of};
 use super::cursor::{Cursor, Target};
 use super::derived::Definitions;
 use super::partitions::{Leaves, Partitions};
+use super::points::Points;
 use super::scalar::Scalar;
 use crate::catalog::locale::TextOrder;
 use crate::context::StatementContext;
@@ -26,6 +27,13 @@ use types::{Datum, Result};
 pub struct KeyBound {
     pub value: Scalar,
     pub inclusive: bool,
+}
+
+impl KeyBound {
+    /// Whether it is the column's own IS NOT NULL, which stands for a lower bound that all values meet.
+    pub(super) fn only_skips_nulls(&self) -> bool {
+        !self.value.is_row_independent()
+    }
 }
 
 /// The values of an IN list, or the array of `= ANY (array)`.
@@ -54,7 +62,7 @@ impl List {
 #[derive(Clone)]
 pub enum Locator {
     /// Equal first columns, then any one of a list for the next column.
-    Points { equal: Vec<Scalar>, list: List },
+    Points { equal: Vec<Scalar>, points: Points },
     /// Equal first columns, then bounds on the next one.
     Range {
         equal: Vec<Scalar>,
@@ -63,6 +71,26 @@ pub enum Locator {
     },
     /// Terms of an inverted index. Its cursor may give rows that do not meet the lookup's test.
     Search(Arc<Lookup>),
+}
+
+impl Locator {
+    /// How many of the first key columns have a value in each part that is read.
+    pub fn named(&self) -> usize {
+        match self {
+            Locator::Points { equal, points } => equal.len() + points.named(),
+            Locator::Range { equal, .. } => equal.len(),
+            Locator::Search(_) => 0,
+        }
+    }
+
+    /// The lower and the upper bounds of the column behind all that have values.
+    pub fn bounds(&self) -> [&[KeyBound]; 2] {
+        match self {
+            Locator::Points { points, .. } => [&points.lower, &points.upper],
+            Locator::Range { lower, upper, .. } => [lower, upper],
+            Locator::Search(_) => [&[], &[]],
+        }
+    }
 }
 
 #[derive(Clone)]
@@ -164,9 +192,10 @@ impl AccessPath {
             deriving: None,
             partitions: None,
         };
-        let Some(mut best) = matches.pop().map(path) else {
-            return AccessPath::whole(codec, condition);
-        };
+        // Only statistics can tell whether skipping NULLs is worth an index.
+        let best = matches.pop_if(|(_, found)| found.merit.is_evident(order));
+        let mut best =
+            best.map_or_else(|| AccessPath::whole(codec.clone(), condition.clone()), path);
         if !best.is_plainly_best(order) {
             best.others = matches.into_iter().map(path).collect();
         }
@@ -201,20 +230,23 @@ impl AccessPath {
         }
     }
 
+    /// Within one table or leaf.
+    pub(super) fn has_unique_key(&self) -> bool {
+        match self.access {
+            Access::Primary => true,
+            Access::Secondary(index) => self.codec.index_descriptor(index).unique,
+        }
+    }
+
     /// At most one row for each key looked up.
     pub fn is_point(&self) -> bool {
         let columns = self.codec.key_columns(self.access).len();
-        let unique = match self.access {
-            Access::Primary => true,
-            Access::Secondary(index) => self.codec.index_descriptor(index).unique,
-        };
-        let named = match &self.locator {
-            Locator::Points { equal, .. } => equal.len() + 1,
-            Locator::Range { equal, .. } => equal.len(),
-            Locator::Search(_) => 0,
-        };
+        let named = self.locator.named();
         let is_unique_over = |it| self.is_unique_over(it);
-        unique && columns > 0 && named == columns && self.partitions.iter().all(is_unique_over)
+        self.has_unique_key()
+            && columns > 0
+            && named == columns
+            && self.partitions.iter().all(is_unique_over)
     }
 
     /// The bounds keep the number of rows down: a key, or both ends of a range.
@@ -260,12 +292,7 @@ impl AccessPath {
 
     /// How many of the table's buckets are read, and how many there are; `None`: what is read is in none.
     pub fn buckets(&self) -> Option<(u16, u16)> {
-        let known = match &self.locator {
-            Locator::Points { equal, .. } => equal.len() + 1,
-            Locator::Range { equal, .. } => equal.len(),
-            Locator::Search(_) => 0,
-        };
-        match self.codec.buckets_read(self.access, known) {
+        match self.codec.buckets_read(self.access, self.locator.named()) {
             0 => None,
             read => Some((read, self.codec.buckets())),
         }
@@ -401,6 +428,8 @@ impl AccessPath {
     ) -> Result<Cursor> {
         let mut cursor = Cursor::new(self.codec.clone(), self.access, self.reverse, rows);
         let columns = self.codec.key_columns(self.access);
+        let ends_of =
+            |at: usize| evaluate_ends(self.locator.bounds(), columns.get(at), params, ctx);
         match &self.locator {
             Locator::Search(lookup) => {
                 cursor.push(Target::Search(Box::new(lookup.open(
@@ -409,86 +438,62 @@ impl AccessPath {
                     ctx,
                 )?)));
             }
-            Locator::Points { equal, list } => {
+            Locator::Points { equal, points } => {
                 let Some(mut values) = evaluate_equal(columns, equal, params, ctx)? else {
                     return Ok(cursor);
                 };
-                let column = &columns[equal.len()];
-                let list = list.eval(params, ctx)?;
-                let mut wanted = Vec::with_capacity(list.len());
-                for value in list {
-                    if let Converted::Exact(value) = to_key_type(value, &column.sql_type) {
-                        wanted.push(value);
-                    }
-                }
-                let (texts, sql_type) = (column.text_order(), column.sql_type.uncollated());
-                wanted.sort_by(|a, b| texts.compare(a, b, &sql_type));
-                wanted.dedup_by(|a, b| a.compare_typed(b, &sql_type).is_eq());
+                let whole = equal.len() + 1 + points.later.len();
+                let Some(ends) = ends_of(whole)? else {
+                    return Ok(cursor);
+                };
+                let mut all = points.combinations(&columns[equal.len()..], params, ctx)?;
                 if self.reverse {
-                    wanted.reverse();
+                    all.reverse();
                 }
-                for value in wanted {
-                    values.push(value);
-                    match self.target(&values, ctx) {
-                        Some(target) => cursor.push(target),
-                        None => {
-                            let all = Bound::Unbounded;
-                            cursor.push_spans(self.codec.ranges(self.access, &values, all, all));
-                        }
-                    }
-                    let value = values.pop();
+                for combination in all {
+                    values.truncate(equal.len());
+                    values.extend(combination);
+                    let ends = if values.len() == whole {
+                        &ends
+                    } else {
+                        &[Bound::Unbounded, Bound::Unbounded]
+                    };
+                    self.push_range(&mut cursor, &values, ends, ctx);
                     if let Some(leaves) = leaves {
-                        leaves.spread(&mut cursor, value.as_ref());
+                        leaves.spread(&mut cursor, values.get(equal.len()));
                     }
                 }
             }
-            Locator::Range {
-                equal,
-                lower,
-                upper,
-            } => {
-                let Some(values) = evaluate_equal(columns, equal, params, ctx)? else {
-                    return Ok(cursor);
-                };
-                if lower.is_empty()
-                    && upper.is_empty()
-                    && let Some(target) = self.target(&values, ctx)
+            Locator::Range { equal, .. } => {
+                if let Some(values) = evaluate_equal(columns, equal, params, ctx)?
+                    && let Some(ends) = ends_of(equal.len())?
                 {
-                    cursor.push(target);
-                    return Ok(cursor);
-                }
-                let mut low = Bound::Unbounded;
-                let mut high = Bound::Unbounded;
-                if let Some(column) = columns.get(equal.len()) {
-                    for bound in lower {
-                        match evaluate_bound(bound, column, true, params, ctx)? {
-                            Some(next) => low = tighter(low, next, column, true),
-                            None => return Ok(cursor),
-                        }
-                    }
-                    for bound in upper {
-                        match evaluate_bound(bound, column, false, params, ctx)? {
-                            Some(next) => high = tighter(high, next, column, false),
-                            None => return Ok(cursor),
-                        }
-                    }
-                    // A bound that every value meets still keeps NULLs out.
-                    if let (Bound::Unbounded, Bound::Unbounded) = (&low, &high)
-                        && !(lower.is_empty() && upper.is_empty())
-                        && let Some(least) = least_value(&column.sql_type)
-                    {
-                        low = Bound::Included(least);
-                    }
-                }
-                let (low, high) = (low.as_ref(), high.as_ref());
-                let spans = self.codec.ranges(self.access, &values, low, high);
-                if self.merged && spans.len() > 1 {
-                    cursor.push(Target::Merged(spans));
-                } else {
-                    cursor.push_spans(spans);
+                    self.push_range(&mut cursor, &values, &ends, ctx);
                 }
             }
         }
         Ok(cursor)
+    }
+
+    /// Adds the keys that begin with these values, and whose next column lies between the ends.
+    fn push_range(
+        &self,
+        cursor: &mut Cursor,
+        values: &[Datum],
+        ends: &Ends,
+        ctx: &StatementContext,
+    ) {
+        if let [Bound::Unbounded, Bound::Unbounded] = ends
+            && let Some(target) = self.target(values, ctx)
+        {
+            return cursor.push(target);
+        }
+        let [low, high] = ends.each_ref().map(Bound::as_ref);
+        let spans = self.codec.ranges(self.access, values, low, high);
+        if self.merged && spans.len() > 1 {
+            cursor.push(Target::Merged(spans));
+        } else {
+            cursor.push_spans(spans);
+        }
     }
 }

@@ -40,16 +40,6 @@ pub(crate) fn to_key_type(value: Datum, sql_type: &SqlType) -> Converted {
     }
 }
 
-/// The least value of the types whose bounds can be out of range.
-pub(super) fn least_value(sql_type: &SqlType) -> Option<Datum> {
-    match sql_type {
-        SqlType::Int2 => Some(Datum::Int2(i16::MIN)),
-        SqlType::Int4 => Some(Datum::Int4(i32::MIN)),
-        SqlType::Int8 => Some(Datum::Int8(i64::MIN)),
-        _ => None,
-    }
-}
-
 /// `None`: no row can match.
 pub(super) fn evaluate_equal(
     columns: &[KeyColumn],
@@ -73,8 +63,42 @@ pub(super) fn evaluate_equal(
     Ok(Some(values))
 }
 
+/// The lower and the upper end of a range.
+pub(super) type Ends = [Bound<Datum>; 2];
+
+/// What is within all lower and all upper `bounds` of a column. `None`: no row is.
+pub(super) fn evaluate_ends(
+    bounds: [&[KeyBound]; 2],
+    column: Option<&KeyColumn>,
+    params: &[Datum],
+    ctx: &StatementContext,
+) -> Result<Option<Ends>> {
+    let mut ends = [Bound::Unbounded, Bound::Unbounded];
+    let Some(column) = column.filter(|_| bounds.iter().any(|it| !it.is_empty())) else {
+        return Ok(Some(ends));
+    };
+    for ((end, side), is_lower) in ends.iter_mut().zip(bounds).zip([true, false]) {
+        for bound in side.iter().filter(|it| !it.only_skips_nulls()) {
+            let Some(next) = evaluate_bound(bound, column, is_lower, params, ctx)? else {
+                return Ok(None);
+            };
+            *end = tighter(
+                std::mem::replace(end, Bound::Unbounded),
+                next,
+                column,
+                is_lower,
+            );
+        }
+    }
+    // A bound that every value meets still keeps NULLs out.
+    if let [low @ Bound::Unbounded, Bound::Unbounded] = &mut ends {
+        *low = Bound::Excluded(Datum::Null);
+    }
+    Ok(Some(ends))
+}
+
 /// `None`: no row can match. `Unbounded`: every value does.
-pub(super) fn evaluate_bound(
+fn evaluate_bound(
     bound: &KeyBound,
     column: &KeyColumn,
     is_lower: bool,
@@ -92,12 +116,7 @@ pub(super) fn evaluate_bound(
 }
 
 /// The narrower of two bounds on the same side.
-pub(super) fn tighter(
-    a: Bound<Datum>,
-    b: Bound<Datum>,
-    column: &KeyColumn,
-    is_lower: bool,
-) -> Bound<Datum> {
+fn tighter(a: Bound<Datum>, b: Bound<Datum>, column: &KeyColumn, is_lower: bool) -> Bound<Datum> {
     let value = |bound: &Bound<Datum>| match bound {
         Bound::Included(value) => Some((value.clone(), true)),
         Bound::Excluded(value) => Some((value.clone(), false)),

@@ -2,13 +2,15 @@
 
 use super::access::{KeyBound, List, Locator, OrderColumn};
 use super::implication::{FALSE, TRUE};
+use super::points::{Later, Points};
 use super::scalar::{Scalar, Truth};
 use super::sets::alternatives;
+use crate::catalog::descriptor::Table;
 use crate::catalog::locale::TextOrder;
 use crate::functions::comparison::Comparison;
 use crate::query::casts::CastUdf;
 use crate::query::comparisons::BESIDE_CHAR;
-use crate::table_codec::{Access, TableCodec};
+use crate::table_codec::{Access, KeyColumn, TableCodec};
 use types::{Datum, SqlType};
 
 /// In terms, the expression that is an index's nth column stands as the column with this number and n more. No row is as wide.
@@ -26,14 +28,23 @@ pub(super) struct Merit {
     primary: bool,
 }
 
+impl Merit {
+    /// Whether the path is better than reading the table, whatever its rows are.
+    pub(super) fn is_evident(&self, order: &[OrderColumn]) -> bool {
+        self.equal > 0 || self.some_bound || self.ordered && !order.is_empty()
+    }
+}
+
 /// The conditions that a path uses.
 pub(crate) struct Match {
     pub(crate) locator: Locator,
     pub(crate) used: Vec<usize>,
+    /// Those that bound it too, and are still to be tested.
+    pub(crate) narrowing: Vec<usize>,
     pub(super) merit: Merit,
     pub(crate) reverse: bool,
     /// The order is wanted, and needs several buckets to be merged.
-    pub(super) merged: bool,
+    pub(crate) merged: bool,
 }
 
 pub(crate) fn matching(
@@ -43,123 +54,219 @@ pub(crate) fn matching(
     order: &[OrderColumn],
 ) -> Option<Match> {
     let columns = codec.key_columns(access);
-    let unique_key = match access {
-        Access::Primary => true,
-        Access::Secondary(index) => codec.index_descriptor(index).unique,
+    let index = match access {
+        Access::Primary => None,
+        Access::Secondary(index) => Some(codec.index_descriptor(index)),
     };
-    let mut used = Vec::new();
-    let mut equal = Vec::new();
-    let mut merit = Merit {
-        unique: false,
-        equal: 0,
-        both_bounds: false,
-        some_bound: false,
-        ordered: false,
-        primary: access == Access::Primary,
+    let mut taken = Taken {
+        terms,
+        columns,
+        used: Vec::new(),
+        narrowing: Vec::new(),
+        is_certain: true,
+        table: codec.table(),
+        may_be_probed: index.is_some_and(|it| crate::overlap::is_method(&it.method)),
     };
-    for key in columns {
-        let column = key.column.unwrap_or(FIRST_EXPRESSION + equal.len());
-        let found = terms
-            .iter()
-            .enumerate()
-            .find_map(|(number, term)| Some((number, equality_on(term, column)?)));
-        if let Some((number, value)) = found {
-            used.push(number);
-            equal.push(value.clone());
-            continue;
+    let equal = Vec::from_iter((0..columns.len()).map_while(|at| taken.equality(at)));
+    let fixed = equal.len();
+    let (locator, valued, direction) = match taken.points(fixed) {
+        Some(points) => {
+            let valued = fixed + 1 + points.later.len();
+            (
+                Locator::Points { equal, points },
+                valued,
+                order.is_empty().then_some(false),
+            )
         }
-        let found = terms
-            .iter()
-            .enumerate()
-            .find_map(|(number, term)| Some((number, list_on(term, column)?)));
-        if let Some((number, (list, whole))) = found {
-            if whole {
-                used.push(number);
+        None => {
+            let [lower, upper] = taken.bounds(fixed);
+            let direction = order_of(codec, access, fixed, order);
+            if taken.used.is_empty() && (order.is_empty() || direction.is_none()) {
+                return None;
             }
-            merit.equal = equal.len() + 1;
-            merit.unique = unique_key && merit.equal == columns.len();
-            merit.ordered = order.is_empty();
-            return Some(Match {
-                locator: Locator::Points { equal, list },
-                used,
-                merit,
-                reverse: false,
-                merged: false,
-            });
+            (
+                Locator::Range {
+                    equal,
+                    lower,
+                    upper,
+                },
+                fixed,
+                direction,
+            )
         }
-        break;
-    }
-    let (mut lower, mut upper) = (Vec::new(), Vec::new());
-    if let Some(key) = columns.get(equal.len()) {
-        let column = (
-            key.column.unwrap_or(FIRST_EXPRESSION + equal.len()),
-            key.text_order(),
-        );
-        for (number, term) in terms.iter().enumerate() {
-            if let Scalar::Between {
-                negated: false,
-                operand,
-                low,
-                high,
-                ..
-            } = term
-                && ordered_column(operand) == Some(column)
-                && is_bound_value(low)
-                && is_bound_value(high)
-            {
-                used.push(number);
-                lower.push(KeyBound {
-                    value: (**low).clone(),
-                    inclusive: true,
-                });
-                upper.push(KeyBound {
-                    value: (**high).clone(),
-                    inclusive: true,
-                });
-                continue;
-            }
-            let Some((on, comparison, value)) = comparison_on(term) else {
-                continue;
-            };
-            if on != column {
-                continue;
-            }
-            let (side, inclusive) = match comparison {
-                Comparison::Gt => (&mut lower, false),
-                Comparison::GtEq => (&mut lower, true),
-                Comparison::Lt => (&mut upper, false),
-                Comparison::LtEq => (&mut upper, true),
-                Comparison::Eq | Comparison::NotEq => continue,
-            };
-            used.push(number);
-            side.push(KeyBound {
-                value: value.clone(),
-                inclusive,
-            });
-        }
-    }
-    merit.equal = equal.len();
-    merit.unique = unique_key && !columns.is_empty() && equal.len() == columns.len();
-    merit.both_bounds = !lower.is_empty() && !upper.is_empty();
-    merit.some_bound = !lower.is_empty() || !upper.is_empty();
-    let direction = order_of(codec, access, equal.len(), order);
-    merit.ordered = direction.is_some();
-    if used.is_empty() && (order.is_empty() || direction.is_none()) {
-        return None;
-    }
-    let merged =
-        !order.is_empty() && direction.is_some() && codec.buckets_read(access, equal.len()) > 1;
+    };
+    let sides = locator
+        .bounds()
+        .map(|side| side.iter().any(|it| !it.only_skips_nulls()));
+    let merit = Merit {
+        unique: index.is_none_or(|it| it.unique) && valued > 0 && locator.named() == columns.len(),
+        equal: valued,
+        both_bounds: sides == [true; 2],
+        some_bound: sides.contains(&true),
+        ordered: direction.is_some(),
+        primary: index.is_none(),
+    };
     Some(Match {
-        locator: Locator::Range {
-            equal,
-            lower,
-            upper,
-        },
-        used,
+        locator,
+        used: taken.used,
+        narrowing: taken.narrowing,
         merit,
         reverse: direction.unwrap_or(false),
-        merged,
+        merged: !order.is_empty() && direction.is_some() && codec.buckets_read(access, fixed) > 1,
     })
+}
+
+/// The terms that the columns of a key have taken so far. Its methods name a column by its place in the key.
+struct Taken<'a> {
+    terms: &'a [Scalar],
+    table: &'a Table,
+    columns: &'a [KeyColumn],
+    /// A probe must know how many columns have values, and skips NULLs by itself.
+    may_be_probed: bool,
+    used: Vec<usize>,
+    narrowing: Vec<usize>,
+    /// Each execution will come to the next column.
+    is_certain: bool,
+}
+
+impl Taken<'_> {
+    /// Its number in terms.
+    fn column(&self, at: usize) -> Option<usize> {
+        Some(
+            self.columns
+                .get(at)?
+                .column
+                .unwrap_or(FIRST_EXPRESSION + at),
+        )
+    }
+
+    /// `is_whole`: the term says nothing else.
+    fn take(&mut self, number: usize, is_whole: bool) {
+        if is_whole && self.is_certain {
+            self.used.push(number);
+        } else if !self.narrowing.contains(&number) {
+            self.narrowing.push(number);
+        }
+    }
+
+    fn equality(&mut self, at: usize) -> Option<Scalar> {
+        let (column, mut terms) = (self.column(at)?, self.terms.iter().enumerate());
+        let (number, value) =
+            terms.find_map(|(number, it)| Some((number, equality_on(it, column)?)))?;
+        self.take(number, true);
+        Some(value.clone())
+    }
+
+    /// The number of a term, and [`list_on`] of it. One that pairs the values with those of the next column comes first.
+    fn list(&self, at: usize) -> Option<(usize, (List, bool))> {
+        let (column, terms) = (self.column(at)?, self.terms.iter().enumerate());
+        let lists = terms.filter_map(|(number, it)| Some((number, list_on(it, column)?)));
+        lists.min_by_key(|(number, (_, is_whole))| {
+            (self.paired(*number, at + 1).is_none(), !is_whole)
+        })
+    }
+
+    /// The column's value in each alternative of a term.
+    fn paired(&self, number: usize, at: usize) -> Option<Vec<Scalar>> {
+        match list_on(&self.terms[number], self.column(at)?)? {
+            (List::Values(values), false) => Some(values),
+            _ => None,
+        }
+    }
+
+    fn points(&mut self, from: usize) -> Option<Points> {
+        let (listed, (first, is_whole)) = self.list(from)?;
+        self.take(listed, is_whole);
+        let later = Vec::from_iter((from + 1..self.columns.len()).map_while(|at| {
+            if let Some(value) = self.equality(at) {
+                return Some(Later::Equal(value));
+            } else if let Some(values) = self.paired(listed, at) {
+                return Some(Later::Paired(values));
+            }
+            let (number, (list, _)) = self.list(at).filter(|_| !self.may_be_probed)?;
+            self.is_certain = false;
+            self.take(number, false);
+            Some(Later::AnyOf(list))
+        }));
+        let [lower, upper] = self.bounds(from + 1 + later.len());
+        Some(Points {
+            first,
+            later,
+            lower,
+            upper,
+        })
+    }
+
+    /// The lower ones, and the upper ones.
+    fn bounds(&mut self, at: usize) -> [Vec<KeyBound>; 2] {
+        let mut sides = [Vec::new(), Vec::new()];
+        let Some(column) = self.column(at) else {
+            return sides;
+        };
+        let column = (column, self.columns[at].text_order());
+        for (number, term) in self.terms.iter().enumerate() {
+            if let Some(ends) = bounds_on(term, column) {
+                self.take(number, true);
+                sides
+                    .iter_mut()
+                    .zip(ends)
+                    .for_each(|(side, end)| side.extend(end));
+            }
+        }
+        if sides.iter().all(Vec::is_empty) {
+            sides[0].extend(self.without_nulls(column.0));
+        }
+        sides
+    }
+
+    /// See [`KeyBound::only_skips_nulls`]. `column` is its number in terms.
+    fn without_nulls(&mut self, column: usize) -> Option<KeyBound> {
+        if self.may_be_probed || self.table.columns.get(column).is_some_and(|it| it.not_null) {
+            return None;
+        }
+        let number = self.terms.iter().position(|term| {
+            matches!(term, Scalar::Is { truth: Truth::Null, negated: true, operand }
+                if plain_column(operand.ordered_value().0) == Some(column))
+        })?;
+        self.take(number, true);
+        Some(KeyBound {
+            value: self.terms[number].clone(),
+            inclusive: false,
+        })
+    }
+}
+
+/// The lower and the upper bound that a term gives a column, if it says no more than that.
+fn bounds_on(term: &Scalar, column: (usize, TextOrder)) -> Option<[Option<KeyBound>; 2]> {
+    let bound = |value: &Scalar, inclusive| {
+        Some(KeyBound {
+            value: value.clone(),
+            inclusive,
+        })
+    };
+    if let Scalar::Between {
+        negated: false,
+        operand,
+        low,
+        high,
+        ..
+    } = term
+        && ordered_column(operand) == Some(column)
+        && is_bound_value(low)
+        && is_bound_value(high)
+    {
+        return Some([bound(low, true), bound(high, true)]);
+    }
+    let (_, comparison, value) = comparison_on(term).filter(|it| it.0 == column)?;
+    match comparison {
+        Comparison::Gt | Comparison::GtEq => {
+            Some([bound(value, comparison == Comparison::GtEq), None])
+        }
+        Comparison::Lt | Comparison::LtEq => {
+            Some([None, bound(value, comparison == Comparison::LtEq)])
+        }
+        Comparison::Eq | Comparison::NotEq => None,
+    }
 }
 
 /// Whether the keys behind `equal` fixed columns give this order: forwards `Some(false)`, backwards
@@ -333,6 +440,11 @@ pub(crate) fn equality_on(term: &Scalar, column: usize) -> Option<&Scalar> {
             _ => None,
         },
     }
+}
+
+/// Whether it is `(a, b) IN (…)`, as an OR.
+pub(crate) fn lists_rows(term: &Scalar) -> bool {
+    matches!(term, Scalar::Or(list) if alternatives(list).is_some_and(|it| it.operands.len() > 1))
 }
 
 /// The values that a column has in the rows that meet the term, and whether that is all the term asks for.

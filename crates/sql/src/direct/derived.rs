@@ -63,7 +63,7 @@ impl Derived {
                 ..AccessPath::whole(Arc::clone(codec), None)
             },
             used: found.used,
-            narrowing: Vec::new(),
+            narrowing: found.narrowing,
             probed: None,
             order: order.to_vec(),
         }
@@ -346,7 +346,8 @@ fn ordered(
     }
     let found = matching(codec, access, &terms, order)?;
     let (used, added): (Vec<usize>, Vec<usize>) = found.used.iter().partition(|it| **it < given);
-    let mut narrowing: Vec<usize> = added.iter().map(|number| origins[number - given]).collect();
+    let written = |number: &usize| number.checked_sub(given).map_or(*number, |at| origins[at]);
+    let mut narrowing = Vec::from_iter(added.iter().chain(&found.narrowing).map(written));
     narrowing.dedup();
     Some(Derived {
         used,

@@ -1,9 +1,10 @@
 //! How many rows an access path reads in one execution.
 
 use super::access::{AccessPath, List, Locator};
+use super::points::{Later, are_combined};
 use super::scalar::Scalar;
 use crate::context::StatementContext;
-use crate::statistics::{ColumnStatistics, TableStatistics};
+use crate::statistics::TableStatistics;
 use types::Datum;
 
 /// The share of rows within bounds of which nothing is known.
@@ -53,50 +54,67 @@ impl AccessPath {
         let keys = self.codec.key_columns(self.access);
         let column = |at: usize| statistics.columns.get(keys.get(at)?.column?)?.as_ref();
         let known = |value: &Scalar| known(value, params, ctx);
-        let equal_share =
-            |column: &ColumnStatistics, value: &Scalar| match value.is_row_independent() {
-                true => Some(column.equal_share(&known(value)?)),
-                false => Some(column.null_share),
-            };
+        let unknown = |at: usize| match keys[at].column {
+            None => EXPRESSION_SHARE,
+            Some(_) => UNKNOWN_SHARE,
+        };
+        let of_value = |at: usize, value: &Scalar| match value.is_row_independent() {
+            true => Some(column(at)?.equal_share(&known(value)?)),
+            false => Some(column(at)?.null_share),
+        };
+        // With the number of its values.
+        let of_list = |at: usize, list: &List| -> (Option<f64>, usize) {
+            match list {
+                List::Values(all) => (all.iter().map(|it| of_value(at, it)).sum(), all.len()),
+                List::Array(array) => match known(array) {
+                    Some(Datum::Array(array)) => {
+                        let each = array
+                            .elements
+                            .iter()
+                            .map(|it| Some(column(at)?.equal_share(it)));
+                        (each.sum(), array.elements.len())
+                    }
+                    _ => (None, 1),
+                },
+            }
+        };
         let (Locator::Points { equal, .. } | Locator::Range { equal, .. }) = &self.locator else {
             return SEARCHED_SHARE;
         };
-        let shares = equal
-            .iter()
-            .enumerate()
-            .map(|(at, value)| equal_share(column(at)?, value));
-        let next = column(equal.len());
-        let last = match &self.locator {
-            Locator::Search(_) => None,
-            Locator::Range { lower, upper, .. } if lower.is_empty() && upper.is_empty() => {
-                Some(1.0)
-            }
-            Locator::Range { lower, upper, .. } => next.and_then(|column| {
-                let ends =
-                    [lower, upper].map(|side| side.first().map(|it| (&it.value, it.inclusive)));
-                column.range_share(ends, known)
-            }),
-            Locator::Points {
-                list: List::Values(values),
-                ..
-            } => next.and_then(|column| values.iter().map(|it| equal_share(column, it)).sum()),
-            Locator::Points {
-                list: List::Array(array),
-                ..
-            } => match (next, known(array)) {
-                (Some(column), Some(Datum::Array(array))) => {
-                    Some(array.elements.iter().map(|it| column.equal_share(it)).sum())
+        // One for each column.
+        let mut shares = Vec::from_iter(equal.iter().enumerate().map(|(at, it)| of_value(at, it)));
+        let mut ends = self.locator.bounds().map(|side| side.first());
+        if let Locator::Points { points, .. } = &self.locator {
+            let (first, mut count) = of_list(shares.len(), &points.first);
+            shares.push(first);
+            for later in &points.later {
+                let (share, further) = match later {
+                    Later::Equal(value) => (of_value(shares.len(), value), 1),
+                    Later::Paired(values) => (of_value(shares.len(), &values[0]), 1),
+                    Later::AnyOf(list) => of_list(shares.len(), list),
+                };
+                if !are_combined(count, further) {
+                    ends = [None; 2];
+                    break;
                 }
-                _ => None,
-            },
-        };
+                count *= further;
+                shares.push(share);
+            }
+        }
+        let next = column(shares.len());
+        match ends {
+            [None, None] => {}
+            [Some(low), _] if low.only_skips_nulls() => {
+                shares.push(Some(next.map_or(1.0, |it| 1.0 - it.null_share)))
+            }
+            _ => {
+                let ends = ends.map(|end| end.map(|it| (&it.value, it.inclusive)));
+                shares.push(next.and_then(|it| it.range_share(ends, known)));
+            }
+        }
+        let shares = shares.into_iter().enumerate();
         shares
-            .chain([last])
-            .enumerate()
-            .map(|(at, share)| match keys.get(at) {
-                Some(key) if key.column.is_none() => share.unwrap_or(EXPRESSION_SHARE),
-                _ => share.unwrap_or(UNKNOWN_SHARE),
-            })
+            .map(|(at, it)| it.unwrap_or_else(|| unknown(at)))
             .product()
     }
 }

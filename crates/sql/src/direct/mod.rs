@@ -26,6 +26,7 @@ mod locking;
 mod merge;
 pub mod partitions;
 mod physical;
+pub(crate) mod points;
 mod prefixes;
 mod probing;
 pub mod query;

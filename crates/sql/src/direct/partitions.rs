@@ -22,7 +22,7 @@ pub struct Partitions {
     /// See [`Pruning::names_one_leaf`].
     is_one: bool,
     /// Their rows are merged into the path's order.
-    merged: bool,
+    pub merged: bool,
 }
 
 /// Those of one execution.
@@ -88,18 +88,39 @@ impl AccessPath {
         order: &[OrderColumn],
     ) -> AccessPath {
         let terms = condition.as_ref().map_or(&[][..], conjuncts);
-        let mut partitions = Partitions::new(Pruning::new(family, terms));
+        let partitions = Partitions::new(Pruning::new(family, terms));
         let mut path = AccessPath::choose(Arc::clone(&family.codec), condition, order);
         for other in &mut path.others {
             other.partitions = Some(partitions.clone());
         }
-        let spans = family.leaves.len() * usize::from(family.codec.buckets().max(1));
-        partitions.merged = !order.is_empty()
-            && path.gives_order(order)
-            && !path.keeps_order_over(&partitions)
-            && spans <= MAX_MERGED;
-        path.partitions = Some(partitions);
-        path
+        path.over_leaves(Some(partitions), order)
+    }
+
+    /// The path in these leaves, if any. Their rows are merged if that gives them the order that they have in each.
+    pub fn over_leaves(
+        mut self,
+        mut leaves: Option<Partitions>,
+        order: &[OrderColumn],
+    ) -> AccessPath {
+        self.partitions = None;
+        if let Some(leaves) = leaves.as_mut().filter(|_| !order.is_empty()) {
+            let buckets = usize::from(self.codec.buckets().max(1));
+            let open = self
+                .codec
+                .key_columns(self.access)
+                .len()
+                .saturating_sub(self.locator.named());
+            // A merge compares keys alone. One that is unique only in its leaf does not order the rows that share it.
+            let settles_ties =
+                order.len() <= open || !self.has_unique_key() || self.is_unique_over(leaves);
+            leaves.merged = matches!(self.locator, Locator::Range { .. })
+                && self.gives_order(order)
+                && settles_ties
+                && !self.keeps_order_over(leaves)
+                && leaves.pruning.family.leaves.len() * buckets <= MAX_MERGED;
+        }
+        self.partitions = leaves;
+        self
     }
 
     /// Whether what is unique in a leaf is so among all that are read.

@@ -1,6 +1,6 @@
 //! Access paths with a probe: see [`crate::overlap`].
 
-use super::access::{AccessPath, Locator, OrderColumn, conjuncts};
+use super::access::{AccessPath, OrderColumn, conjuncts};
 use super::choice::{FIRST_EXPRESSION, matching};
 use super::derived::{Derived, operation};
 use super::scalar::Scalar;
@@ -45,19 +45,12 @@ pub(super) fn path(
         access,
         ..AccessPath::whole(Arc::clone(codec), None)
     };
-    let mut used = Vec::new();
+    let (mut used, mut narrowing) = (Vec::new(), Vec::new());
     if let Some(found) = matching(codec, access, terms, &[]) {
-        (path.locator, used) = (found.locator, found.used);
+        (path.locator, used, narrowing) = (found.locator, found.used, found.narrowing);
     }
-    let (named, has_bounds) = match &path.locator {
-        Locator::Points { equal, .. } => (equal.len() + 1, false),
-        Locator::Range {
-            equal,
-            lower,
-            upper,
-        } => (equal.len(), !lower.is_empty() || !upper.is_empty()),
-        Locator::Search(_) => return None,
-    };
+    let named = path.locator.named();
+    let has_bounds = path.locator.bounds().iter().any(|it| !it.is_empty());
     let probe_of = |column: usize, term: &Scalar| {
         let (operand, (function, is_left), argument) = operation(term)?;
         let position = match descriptor.columns[column].key {
@@ -78,11 +71,12 @@ pub(super) fn path(
         let mut terms = terms.iter().enumerate();
         terms.find_map(|(number, term)| Some((number, probe_of(column, term)?)))
     })?;
+    narrowing.push(number);
     path.probe = Some(Arc::new(probe));
     Some(Derived {
         path,
         used,
-        narrowing: vec![number],
+        narrowing,
         probed: Some(number),
         order: order.to_vec(),
     })

@@ -1,6 +1,7 @@
 //! From DataFusion's expressions to [`Scalar`]s.
 
 use super::physical::PhysicalScalar;
+use super::rivals::FEW_ALTERNATIVES;
 use super::scalar::{Input, LikeKind, Scalar, Truth};
 use crate::arrow_bridge;
 use crate::functions::comparison::Comparison;
@@ -104,16 +105,7 @@ impl Compiler<'_> {
                 low: self.boxed(&between.low, depth)?,
                 high: self.boxed(&between.high, depth)?,
             },
-            Expr::InList(InList {
-                expr,
-                list,
-                negated,
-            }) => Scalar::InList {
-                negated: *negated,
-                blank_padded: self.blank_padded(expr),
-                operand: self.boxed(expr, depth)?,
-                list: self.all(list, depth)?,
-            },
+            Expr::InList(list) => self.in_list(list, depth)?,
             Expr::Like(like) => self.like(like, depth)?,
             Expr::Case(case) => self.case(case, depth)?,
             Expr::Cast(cast) => {
@@ -167,6 +159,34 @@ impl Compiler<'_> {
             truth,
             negated,
             operand: self.boxed(operand, depth)?,
+        })
+    }
+
+    /// Two kinds of lists are equalities to an index, as in PostgreSQL: that of one value, and `$1 IN (sender, recipient)`.
+    fn in_list(&mut self, written: &InList, depth: usize) -> Option<Scalar> {
+        let (negated, blank_padded) = (written.negated, self.blank_padded(&written.expr));
+        let operand = self.boxed(&written.expr, depth)?;
+        let mut list = self.all(&written.list, depth)?;
+        let equal = |value| Scalar::Compare {
+            comparison: Comparison::Eq,
+            blank_padded,
+            left: operand.clone(),
+            right: Box::new(value),
+        };
+        let is_value =
+            || !written.expr.any_column_refs() && !operand.is_volatile() && !operand.waits();
+        let are_columns = || written.list.iter().all(Expr::any_column_refs);
+        Some(match (negated, list.len()) {
+            (false, 1) => equal(list.remove(0)),
+            (false, 2..=FEW_ALTERNATIVES) if are_columns() && is_value() => {
+                Scalar::Or(list.into_iter().map(equal).collect())
+            }
+            _ => Scalar::InList {
+                negated,
+                blank_padded,
+                operand,
+                list,
+            },
         })
     }
 

@@ -13,8 +13,9 @@ use super::in_order::is_repeatable;
 use super::nested::subquery_in;
 use crate::walk::Walk;
 use datafusion::logical_expr::expr::ScalarFunction;
-use datafusion::logical_expr::utils::{split_conjunction, split_conjunction_owned};
+use datafusion::logical_expr::utils::{split_binary, split_conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{Expr, Operator};
+use std::borrow::Cow;
 use types::SqlType;
 
 /// Built-in functions by which rows of one kind are commonly picked. They fail only for `bytea`, and for `\u0000` in a `json`.
@@ -42,6 +43,9 @@ const TOTAL: [&str; 19] = [
 /// Those that fail only for a wrong pattern or type, which is their second argument.
 const MATCHING: [&str; 5] = ["op !~", "op !~*", "op ~", "op ~*", "pg_input_is_valid"];
 
+/// So many terms of an OR's first alternative are looked for in the others.
+const MAX_SHARED: usize = 16;
+
 /// The same condition, with its terms in the order in which they are to be tested. One with a volatile call stays as it is.
 pub(crate) fn safe_terms_first(condition: Expr) -> Expr {
     let terms = split_conjunction(&condition);
@@ -56,7 +60,36 @@ pub(crate) fn safe_terms_first(condition: Expr) -> Expr {
     balanced(terms, Operator::And)
 }
 
-fn has_failing_part(term: &Expr) -> bool {
+/// `a AND b OR a AND c` as the terms `a` and `b OR c`, if `a` cannot fail. It may be the condition of a join, or one that an index has.
+pub(crate) fn factored(term: &Expr) -> Vec<Cow<'_, Expr>> {
+    let alternatives = split_binary(term, Operator::Or).into_iter();
+    let mut alternatives = Vec::from_iter(alternatives.map(split_conjunction));
+    let [first, others @ ..] = &alternatives[..] else {
+        unreachable!("a term is its own only alternative");
+    };
+    let is_shared =
+        |it: &&Expr| others.iter().all(|other| other.contains(it)) && !has_failing_part(it);
+    let candidates = first
+        .iter()
+        .copied()
+        .take(MAX_SHARED)
+        .filter(|_| !others.is_empty());
+    let shared = Vec::from_iter(candidates.filter(is_shared));
+    if shared.is_empty() || !is_repeatable(term) {
+        return vec![Cow::Borrowed(term)];
+    }
+    alternatives
+        .iter_mut()
+        .for_each(|own| own.retain(|it| !shared.contains(it)));
+    let all = |own: &Vec<&Expr>| balanced(own.iter().copied().cloned().collect(), Operator::And);
+    let rest = (!alternatives.iter().any(Vec::is_empty))
+        .then(|| balanced(alternatives.iter().map(all).collect(), Operator::Or));
+    let shared = shared.into_iter().map(Cow::Borrowed);
+    shared.chain(rest.map(Cow::Owned)).collect()
+}
+
+/// Whether it may fail for some rows. A subquery counts as such a part.
+pub(crate) fn has_failing_part(term: &Expr) -> bool {
     term.exists(|part| Ok(may_fail(part))).unwrap_or(true)
 }
 

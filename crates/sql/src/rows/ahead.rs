@@ -5,9 +5,10 @@
 
 use super::plan::{Node, Operator, Scan};
 use super::planner::Plan;
+use super::value::is_same_if_equal;
 use crate::context::StatementContext;
 use crate::table_codec::Spans;
-use types::{Datum, SqlType};
+use types::Datum;
 
 impl Plan {
     /// `None` unless it consists of scans of ordinary tables, joins, unions and steps, without subqueries.
@@ -44,11 +45,6 @@ impl Plan {
         }
         Some(spans)
     }
-}
-
-fn is_same_if_equal(sql_type: &SqlType) -> bool {
-    use SqlType::{Int2, Int4, Int8, Text, Uuid, Varchar};
-    matches!(sql_type, Int2 | Int4 | Int8 | Uuid | Text | Varchar(_))
 }
 
 impl Node {

@@ -271,9 +271,7 @@ impl Tree<'_> {
                 }
                 | Step::GroupingSets(_) => "HashAggregate",
                 Step::Group { .. } => "GroupAggregate",
-                Step::Sort {
-                    is_presorted: true, ..
-                } => "Incremental Sort",
+                Step::Sort { presorted: 1.., .. } => "Incremental Sort",
                 Step::Sort { .. } => "Sort",
                 Step::Window { .. } => "WindowAgg",
                 Step::Hash { keys, .. } if keys.is_empty() => "Materialize",

@@ -1,8 +1,8 @@
 //! The row executor: queries of any shape that touch few rows (decision 0019).
 //!
 //! ```text
-//! bound plan ─bind→ relations ─optimize→ nodes ─run→ rows
-//!                      statistics ↗        └ kept with the statement (`choice`)
+//! bound plan ─bind→ relations ─rewrite, optimize→ nodes ─run→ rows
+//!                               statistics ↗        └ kept with the statement (`choice`)
 //! ```
 //!
 //! DataFusion plans for each execution and reads tables whole, but takes nanoseconds for a row. This executor plans once and
@@ -25,10 +25,12 @@ mod bind;
 mod choice;
 mod cost;
 mod explain;
+mod nulls;
 mod optimize;
 mod plan;
 mod planner;
 mod relation;
+mod rewrite;
 mod run;
 mod stages;
 mod subplans;

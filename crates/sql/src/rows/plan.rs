@@ -1,7 +1,7 @@
 //! A plan of the row executor: a tree of nodes, each of which sets its slots for one row after the other.
 
 use super::cost::Estimate;
-use super::value::{Conditions, Slot, Value};
+use super::value::{Computed, Conditions, Slot, Value};
 use crate::catalog::locale::TextOrder;
 use crate::direct::access::List;
 use crate::direct::{AccessPath, Scalar};
@@ -117,10 +117,10 @@ pub enum Step {
     Filter(Conditions),
     /// Ends at the first row that fails them, as all later ones would.
     While(Conditions),
-    Compute(Vec<(Slot, Arc<Value>)>),
+    Compute(Computed),
     /// A row for each element of these arrays or series, side by side. `keeps_row`: one of NULLs if all are NULL.
     Unnest {
-        sets: Vec<(Slot, Arc<Value>)>,
+        sets: Computed,
         keeps_row: bool,
     },
     Limit(Limit),
@@ -133,11 +133,11 @@ pub enum Step {
         sorted_by: Option<Slot>,
     },
     GroupingSets(Arc<GroupingSets>),
-    /// `limit`: only so many of the first rows will be taken. `is_presorted`: the input is sorted by the first key.
+    /// `limit`: only so many of the first rows will be taken. `presorted`: the input is sorted by so many of the keys.
     Sort {
         order: Vec<Order>,
         limit: Option<Limit>,
-        is_presorted: bool,
+        presorted: usize,
     },
     /// Sets `bound` to the greatest `distance` that the limit would let through of the rows so far; NULL until they are enough.
     Bound {
@@ -166,7 +166,7 @@ pub struct Limit {
     /// WITH TIES: further rows pass while they equal the last one in these slots.
     pub ties: Option<Vec<Slot>>,
     /// What is computed for those before the first row.
-    pub inputs: Vec<(Slot, Arc<Value>)>,
+    pub inputs: Computed,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -177,6 +177,7 @@ pub struct Order {
     pub texts: TextOrder,
 }
 
+#[derive(Clone)]
 pub struct Aggregate {
     pub slot: Slot,
     /// For EXPLAIN.
@@ -184,7 +185,7 @@ pub struct Aggregate {
     pub function: RowAggregate,
     pub filter: Option<Value>,
     /// What is computed for the rows that pass the filter.
-    pub inputs: Vec<(Slot, Arc<Value>)>,
+    pub inputs: Computed,
     pub arguments: Vec<Slot>,
     pub order: Vec<Order>,
     pub is_distinct: bool,

@@ -1,4 +1,4 @@
-//! From a bound query to a [`Plan`]: `bind` makes relations of it, and `optimize` nodes of those.
+//! From a bound query to a [`Plan`]: `bind` makes relations of it, `rewrite` simplifies those, and `optimize` makes nodes.
 
 use super::plan::Output;
 use super::stages::{self, Sites, Stages};
@@ -219,6 +219,7 @@ impl Planner<'_> {
         (relation, columns): super::bind::Bound,
         demand: Demand<'_>,
     ) -> Planned<Output> {
+        let relation = self.rewritten(relation, &columns);
         let mut node = self.best(&relation, &[], demand).ok_or(TOO_LARGE)?;
         let has_calls = self.made.calls_routines || !self.made.sites.is_empty();
         node.finish(&mut columns.clone(), &mut self.made.nodes, has_calls);

@@ -54,13 +54,28 @@ pub struct Member {
     pub relation: Relation,
     /// The conditions of its LEFT JOIN.
     pub optional: Option<Conditions>,
+    /// If it is a join, its members are not ordered together with the others.
+    pub stays_whole: bool,
+}
+
+impl Member {
+    pub fn new(relation: Relation, optional: Option<Conditions>) -> Member {
+        Member {
+            relation,
+            stays_whole: optional.is_some(),
+            optional,
+        }
+    }
 }
 
 impl Join {
     pub fn of(relation: Relation) -> Join {
         match relation.kind {
             Kind::Join(join) => join,
-            _ => Join::around(relation),
+            _ => Join {
+                members: vec![Member::new(relation, None)],
+                conditions: Vec::new(),
+            },
         }
     }
 
@@ -68,8 +83,8 @@ impl Join {
     pub fn around(relation: Relation) -> Join {
         Join {
             members: vec![Member {
-                relation,
-                optional: None,
+                stays_whole: true,
+                ..Member::new(relation, None)
             }],
             conditions: Vec::new(),
         }

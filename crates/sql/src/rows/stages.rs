@@ -179,10 +179,7 @@ impl Search {
         self.plain_values(step.values())?;
         let below = self.node(input, is_once || matches!(step, Step::Hash { .. }))?;
         match step {
-            Step::Sort {
-                is_presorted: false,
-                ..
-            }
+            Step::Sort { presorted: 0, .. }
             | Step::Group {
                 sorted_by: None, ..
             } => Some(below.min(Calls::BeforeRows)),

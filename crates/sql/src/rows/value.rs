@@ -6,6 +6,7 @@ use crate::direct::choice::plain_column;
 use crate::functions::comparison::Comparison;
 use std::ops::Range;
 use std::sync::Arc;
+use types::SqlType;
 
 /// A place in the one row that all steps of an execution share. The parameters come first.
 pub type Slot = usize;
@@ -28,7 +29,12 @@ pub struct Value {
     pub is_implied: bool,
     /// It has a call that [acts](super::stages::acts), outside of its subqueries.
     pub acts: bool,
+    /// For some rows, as far as [`crate::query::term_order`] can tell.
+    pub may_fail: bool,
 }
+
+/// Slots that are to be computed. None of the values reads another.
+pub type Computed = Vec<(Slot, Arc<Value>)>;
 
 /// Conditions that all must hold, in the order in which they are tested.
 pub type Conditions = Vec<Arc<Value>>;
@@ -112,7 +118,25 @@ impl Value {
             is_hashable: false,
             is_counted: false,
             is_implied: false,
+            may_fail: true,
         }
+    }
+
+    /// Another expression that stands for it.
+    pub fn restated(&self, scalar: Scalar, subqueries: Vec<Subquery>) -> Value {
+        Value {
+            is_hashable: self.is_hashable,
+            is_counted: self.is_counted,
+            is_implied: self.is_implied,
+            may_fail: self.may_fail,
+            ..Value::new(scalar, subqueries)
+        }
+    }
+
+    /// With something else in the place of some slots, which its subqueries do not read.
+    pub fn with_slots(&self, replace: impl Fn(Slot) -> Option<Scalar>) -> Value {
+        let scalar = with_slots(&self.scalar, |it| replace(it).unwrap_or(Scalar::Column(it)));
+        self.restated(scalar, self.subqueries.clone())
     }
 
     /// The conditions that this one implies for indexes, and then itself. `is_fixed`: whether a value is known before the rows are read.
@@ -122,8 +146,10 @@ impl Value {
         }
         let terms = crate::direct::implied::terms(&self.scalar, is_fixed);
         self.is_counted = !terms.is_empty();
+        let may_fail = self.may_fail;
         let implied = terms.into_iter().map(|it| Value {
             is_implied: true,
+            may_fail,
             ..Value::new(it, Vec::new())
         });
         implied.chain([self]).map(Arc::new).collect()
@@ -144,17 +170,10 @@ impl Value {
         })
     }
 
-    /// A condition without subqueries on the `columns` of a union, as one on those of a `part`.
+    /// An expression over the `columns` of a union, as one over those of a `part`. Its subqueries do not read them.
     pub fn moved(&self, columns: &[Slot], part: &[Slot]) -> Value {
-        let in_part = |slot| {
-            let place = columns.iter().position(|it| *it == slot);
-            Scalar::Column(place.map_or(slot, |at| part[at]))
-        };
-        Value {
-            is_hashable: self.is_hashable,
-            is_implied: self.is_implied,
-            ..Value::new(with_slots(&self.scalar, in_part), Vec::new())
-        }
+        let place = |slot| columns.iter().position(|it| *it == slot);
+        self.with_slots(|slot| Some(Scalar::Column(part[place(slot)?])))
     }
 
     /// Its subqueries but for the draws.
@@ -164,6 +183,17 @@ impl Value {
 
     pub fn reads_any(&self, slots: &Range<Slot>) -> bool {
         self.reads.iter().any(|slot| slots.contains(slot))
+    }
+
+    pub fn reads_one_of(&self, values: &Computed) -> bool {
+        values.iter().any(|(slot, _)| self.reads.contains(slot))
+    }
+
+    /// Whether all its subqueries, if any, are values that can be had before the rows of these slots, as parameters can.
+    pub fn has_known_subqueries(&self, own: &Range<Slot>) -> bool {
+        self.subqueries.iter().all(|it| {
+            it.is_value_without(own) && !it.guards.iter().any(|(guard, _)| reads_any(guard, own))
+        })
     }
 
     /// Of a hashable equality: the side that reads only these slots, and the side that reads none of them.
@@ -199,26 +229,23 @@ impl Value {
 
     /// Whether it only compares these slots: it cannot fail on them, and cannot tell equal values apart.
     pub fn only_compares(&self, own: &Range<Slot>) -> bool {
-        self.subqueries.is_empty() && self.scalar.only_compares(own)
+        self.has_known_subqueries(own) && self.scalar.only_compares(own)
     }
 
-    /// Whether it cannot hold where all these slots are NULL.
-    pub fn rejects_nulls(&self, own: &Range<Slot>) -> bool {
-        let is_own = |side: &Scalar| {
-            plain_column(side.ordered_value().0).is_some_and(|slot| own.contains(&slot))
-        };
-        match &self.scalar {
-            Scalar::Compare { left, right, .. } => is_own(left) || is_own(right),
-            Scalar::InList {
-                negated: false,
-                operand,
-                ..
-            }
-            | Scalar::Between { operand, .. }
-            | Scalar::Like { text: operand, .. } => is_own(operand),
-            other => is_own(other),
-        }
+    /// Whether it may fail for some rows of these slots.
+    pub fn may_fail_for(&self, own: &Range<Slot>) -> bool {
+        self.may_fail && !self.only_compares(own)
     }
+}
+
+pub fn reads_any(scalar: &Scalar, slots: &Range<Slot>) -> bool {
+    scalar.any(&mut |it| matches!(it, Scalar::Column(slot) if slots.contains(slot)))
+}
+
+/// Whether no function can tell equal values of the type apart.
+pub fn is_same_if_equal(sql_type: &SqlType) -> bool {
+    use SqlType::{Int2, Int4, Int8, Text, Uuid, Varchar};
+    matches!(sql_type, Int2 | Int4 | Int8 | Uuid | Text | Varchar(_))
 }
 
 /// The expression with something else in the place of each slot.

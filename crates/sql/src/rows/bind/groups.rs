@@ -36,7 +36,10 @@ impl Planner<'_> {
                     .extract_if(.., |(_, it)| it.acts || it.scalar.waits()),
             );
         }
-        let input = self.over(input, Step::Compute(calls));
+        let mut input = self.over(input, Step::Compute(calls));
+        if let ([], [only]) = (&keys[..], &aggregates[..]) {
+            input = self.with_extreme_parts(input, only);
+        }
         let columns = keys
             .iter()
             .copied()

@@ -7,7 +7,7 @@ use crate::rows::value::{Slot, Subquery, Value};
 
 /// The expression with those of the subqueries that it reads. One is listed again for each place that may be reached without the
 /// earlier ones.
-pub(super) fn guarded(scalar: Scalar, subqueries: &[Subquery]) -> Value {
+pub fn guarded(scalar: Scalar, subqueries: &[Subquery]) -> Value {
     let mut walk = Walk {
         subqueries,
         guards: Vec::new(),

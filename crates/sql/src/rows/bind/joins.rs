@@ -10,6 +10,7 @@ use super::volatile::REPEATED;
 use crate::direct::Scalar;
 use crate::direct::folding::may_fold;
 use crate::query::nested::contains_subquery;
+use crate::query::term_order::factored;
 use crate::rows::optimize::Demand;
 use crate::rows::plan::Step;
 use crate::rows::planner::{Planned, Planner, Scope};
@@ -25,14 +26,25 @@ impl Planner<'_> {
     pub(super) fn filter(&mut self, filter: &logical::Filter) -> Planned<Bound> {
         let first = self.next_slot();
         let (input, scope) = self.scoped(&filter.input)?;
-        if input.acts && self.only_keeps_calls(&filter.predicate, &scope) {
+        self.meeting(first, input, &filter.predicate, scope)
+    }
+
+    /// The rows of an input that meet a condition. `first`: the first slot that was made for it.
+    fn meeting(
+        &mut self,
+        first: Slot,
+        input: Relation,
+        condition: &Expr,
+        scope: Scope,
+    ) -> Planned<Bound> {
+        if input.acts && self.only_keeps_calls(condition, &scope) {
             return Ok((restricted(input, Vec::new()).0, scope.1));
         }
         let (may_repeat, is_closed) = (
             !self.is_volatile(&input) && !input.acts,
             input.reads.is_empty(),
         );
-        let terms = split_conjunction(&filter.predicate);
+        let terms = split_conjunction(condition);
         let mut join = match terms.iter().any(|it| is_unknown_comparison(it)) {
             true => Join::around(input),
             false => Join::of(input),
@@ -88,10 +100,8 @@ impl Planner<'_> {
         }
         let (rows, columns) = values;
         join.conditions.push(Value::equality(columns[0], operand));
-        join.members.push(Member {
-            relation: self.over(rows, Step::Distinct(columns)),
-            optional: None,
-        });
+        join.members
+            .push(Member::new(self.over(rows, Step::Distinct(columns)), None));
         Ok(())
     }
 
@@ -111,10 +121,8 @@ impl Planner<'_> {
                 .iter()
                 .filter_map(|it| Some(it.fixes(&own)?.0))
                 .collect();
-            join.members.push(Member {
-                relation: self.over(rest, Step::Distinct(keys)),
-                optional: None,
-            });
+            join.members
+                .push(Member::new(self.over(rest, Step::Distinct(keys)), None));
             join.conditions.extend(links);
         } else {
             join.conditions
@@ -134,9 +142,13 @@ impl Planner<'_> {
             !value.any(&mut |it| matches!(it, Scalar::Column(slot) if scope.1.contains(slot)))
         };
         let mut all = Vec::new();
-        for term in condition.into_iter().flat_map(split_conjunction) {
+        for term in condition
+            .into_iter()
+            .flat_map(split_conjunction)
+            .flat_map(factored)
+        {
             let first = self.next_slot();
-            let written = self.value(term, scope)?;
+            let written = self.value(&term, scope)?;
             // The test of ON TRUE would stand between the steps of a stage.
             if !self.made.sites.is_empty()
                 && matches!(written.scalar, Scalar::Constant(Datum::Bool(true)))
@@ -164,6 +176,7 @@ impl Planner<'_> {
         // The sides of an equality keep their types.
         let value = |term| Value {
             is_hashable: condition.is_hashable,
+            may_fail: condition.may_fail,
             ..guarded(term, &condition.subqueries)
         };
         terms.into_iter().map(value).collect()
@@ -205,6 +218,17 @@ impl Planner<'_> {
             Arc::clone(&join.schema),
             [left_scope.1, right_columns].concat(),
         );
+        if let (JoinType::Inner, [], Some(on)) = (join.join_type, &join.on[..], &join.filter)
+            && split_conjunction(on)
+                .iter()
+                .any(|it| matches!(it, Expr::Exists(_) | Expr::InSubquery(_)))
+        {
+            let pairs = self.since(
+                first,
+                Kind::Join(self.joined(left, right, Vec::new(), false)),
+            );
+            return self.without_acts(|it| it.meeting(first, pairs, on, scope));
+        }
         let mut volatile = Vec::new();
         let conditions =
             self.without_acts(|it| it.conditions(join.filter.as_ref(), &scope, &mut volatile))?;
@@ -287,10 +311,7 @@ impl Planner<'_> {
         };
         let mut all = members(left);
         if is_left {
-            all.members.push(Member {
-                relation: right,
-                optional: Some(conditions),
-            });
+            all.members.push(Member::new(right, Some(conditions)));
         } else {
             let right = members(right);
             all.members.extend(right.members);

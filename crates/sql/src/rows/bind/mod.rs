@@ -16,11 +16,12 @@ mod volatile;
 use super::plan::{Limit, Order, Step};
 use super::planner::{Origin, Planned, Planner, Scope, TOO_LARGE};
 use super::relation::{Join, Kind, Relation};
-use super::value::{Slot, Value};
+use super::value::{Computed, Slot};
 use crate::direct::Scalar;
 use crate::query::text_order::ordered_value;
 use crate::query::{barrier, limit, nested};
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, SortExpr};
+pub(super) use guards::guarded;
 use std::sync::Arc;
 use types::SqlType;
 pub(super) use volatile::REPEATED;
@@ -31,9 +32,6 @@ const MAX_SLOTS: usize = 4000;
 
 /// A relation, and the slot of each column of its bound plan.
 pub type Bound = (Relation, Vec<Slot>);
-
-/// Slots that are to be computed.
-type Computed = Vec<(Slot, Arc<Value>)>;
 
 impl Planner<'_> {
     pub fn relation(&mut self, plan: &LogicalPlan) -> Planned<Bound> {

@@ -2,10 +2,11 @@
 //! follow an index of its own.
 
 use super::joins::restricted;
-use crate::rows::plan::{Limit, Order, Step};
+use crate::direct::Scalar;
+use crate::rows::plan::{Aggregate, Limit, Order, Step};
 use crate::rows::planner::Planner;
-use crate::rows::relation::{Kind, Relation};
-use crate::rows::value::{Conditions, Slot};
+use crate::rows::relation::{Kind, Member, Relation};
+use crate::rows::value::{Conditions, Slot, Value};
 use std::sync::Arc;
 
 impl Planner<'_> {
@@ -21,6 +22,33 @@ impl Planner<'_> {
         input
     }
 
+    /// The input of an aggregate that stands alone and has no groups. For `min` or `max` of a column, one row of each part will do.
+    pub(super) fn with_extreme_parts(
+        &self,
+        mut input: Relation,
+        aggregate: &Aggregate,
+    ) -> Relation {
+        if let (Some(side), [slot]) = (aggregate.function.extreme(), &aggregate.arguments[..])
+            && aggregate.filter.is_none()
+            && aggregate.inputs.is_empty()
+            && !input.acts
+        {
+            let key = Order {
+                ascending: side.is_lt(),
+                nulls_first: side.is_gt(),
+                ..Order::ascending(*slot)
+            };
+            let not_null = Value::new(Scalar::Column(*slot).not_null(), Vec::new());
+            self.limit_parts(
+                &mut input,
+                &Limit::one_row(),
+                &[key],
+                vec![Arc::new(not_null)],
+            );
+        }
+        input
+    }
+
     /// `order` and `conditions` are those between the limit and this relation. Returns whether it has changed.
     fn limit_parts(
         &self,
@@ -31,21 +59,29 @@ impl Planner<'_> {
     ) -> bool {
         let has_changed = match &mut relation.kind {
             Kind::Step(Step::Compute(values), input) => {
-                let is_read = |slot| conditions.iter().any(|it| it.reads.contains(slot));
-                !values.iter().any(|(slot, _)| is_read(slot))
+                !conditions.iter().any(|it| it.reads_one_of(values))
                     && self.limit_parts(input, limit, order, conditions)
             }
             Kind::Ordered(own, input) if order.is_empty() => {
                 self.limit_parts(input, limit, own, conditions)
             }
-            Kind::Join(join) if join.conditions.iter().all(|it| it.subqueries.is_empty()) => {
+            Kind::Join(join) => {
                 conditions.extend(join.conditions.iter().cloned());
-                match &mut join.members[..] {
-                    [only] if only.optional.is_none() => {
-                        self.limit_parts(&mut only.relation, limit, order, conditions)
-                    }
-                    _ => false,
-                }
+                let [first, others @ ..] = &mut join.members[..] else {
+                    return false;
+                };
+                // Each row of the first is then among those of the join.
+                let keeps_rows = |other: &Member| {
+                    other.optional.is_some()
+                        && !conditions
+                            .iter()
+                            .any(|it| it.reads_any(&other.relation.slots))
+                };
+                let own = &first.relation.slots;
+                first.optional.is_none()
+                    && (others.is_empty() || !order.is_empty() && others.iter().all(keeps_rows))
+                    && conditions.iter().all(|it| it.has_known_subqueries(own))
+                    && self.limit_parts(&mut first.relation, limit, order, conditions)
             }
             Kind::Union(parts, columns) if !order.is_empty() => {
                 let limited = |(part, own): (Relation, Vec<Slot>)| {

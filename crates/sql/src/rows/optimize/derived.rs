@@ -12,8 +12,8 @@ pub(super) struct Candidate {
     pub path: AccessPath,
     /// The numbers of the conditions that it stands for.
     pub used: Vec<usize>,
-    /// That of its probe, which is still to be tested.
-    pub probed: Option<usize>,
+    /// Those of which it takes values too, and which are still to be tested.
+    pub narrowing: Vec<usize>,
     /// The share of the table's rows that it reads, where those do not tell.
     pub read: Option<f64>,
     pub is_ordered: bool,
@@ -71,20 +71,24 @@ impl Planner<'_> {
                 .entry(relation.slots.start)
                 .or_default();
             *tests = tests.max(times.max(1.0) * spared.sum::<f64>());
-            // This executor does not merge buckets.
-            found.path.merged = false;
             let bounds: Conditions = found
                 .used
                 .iter()
                 .map(|at| Arc::clone(&conditions[*at]))
                 .collect();
             let pruned = |family| super::partitions::pruned(family, relation, conditions, &bounds);
-            found.path.partitions = family.as_ref().map(pruned);
+            found.path = found
+                .path
+                .over_leaves(family.as_ref().map(pruned), &found.order);
+            let narrowing = match found.path.locator {
+                Locator::Points { .. } => found.narrowing,
+                _ => Vec::from_iter(found.probed),
+            };
             candidates.push(Candidate {
                 is_ordered: found.path.gives_order(&found.order),
                 path: found.path,
                 used: found.used,
-                probed: found.probed,
+                narrowing,
                 read: Some(share),
             });
         }

@@ -6,7 +6,7 @@ use crate::direct::scalar::Truth;
 use crate::functions::comparison::Comparison;
 use crate::query::series;
 use crate::rows::planner::{Origin, Planner};
-use crate::rows::relation::Relation;
+use crate::rows::relation::{Kind, Relation};
 use crate::rows::value::{Slot, Value};
 use crate::statistics::ColumnStatistics;
 use std::collections::BTreeMap;
@@ -217,6 +217,25 @@ impl Planner<'_> {
                 most.min(*combinations * self.distinct(*key).unwrap_or(UNKNOWN_DISTINCT));
         }
         by_table.values().product::<f64>().min(rows)
+    }
+
+    /// How many values a key of an order has among the rows that meet the conditions.
+    pub(super) fn sorted_values(
+        &self,
+        key: Slot,
+        relation: &Relation,
+        conditions: &[Arc<Value>],
+    ) -> f64 {
+        let fixes = |it: &Arc<Value>| {
+            it.fixes(&relation.slots)
+                .is_some_and(|(slot, _)| slot == key)
+        };
+        match &relation.kind {
+            _ if conditions.iter().any(fixes) => 1.0,
+            Kind::Join(join) if join.conditions.iter().any(fixes) => 1.0,
+            _ if self.made.sorted.contains_key(&key) => UNKNOWN_DISTINCT,
+            _ => self.distinct(key).unwrap_or(1.0),
+        }
     }
 
     pub(super) fn distinct(&self, slot: Slot) -> Option<f64> {

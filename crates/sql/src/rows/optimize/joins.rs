@@ -3,12 +3,12 @@
 //! Plans are chains: each member runs for each row of those before it, by lookups or from a hash table. Chains grow member by
 //! member. Of those with the same members the cheapest stays, and of each length the [`BEAM`] cheapest.
 
-use super::{Demand, filter, split};
+use super::{Demand, filter, has_one_row, split};
 use crate::direct::Scalar;
 use crate::rows::cost::Estimate;
-use crate::rows::plan::{Node, Operator, Source};
+use crate::rows::plan::{Node, Operator, Order, Source};
 use crate::rows::planner::Planner;
-use crate::rows::relation::{Join, Kind, Relation};
+use crate::rows::relation::{Join, Kind, Member, Relation};
 use crate::rows::value::{Conditions, Slot, Value, same_as_slot};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -74,6 +74,9 @@ impl Planner<'_> {
             return None;
         }
         let mut search = Search::new(join, own, conditions);
+        if !demand.order.is_empty() {
+            self.start_with_single_rows(&mut search, demand)?;
+        }
         let mut chain = self.best_chain(&mut search, demand, None)?;
         if demand.rows < chain.estimate.rows {
             // Now that it is known how much of the join is wanted, lookups may be cheaper than hash tables.
@@ -86,6 +89,35 @@ impl Planner<'_> {
         chain.links.iter().fold(None, |outer, link| {
             Some(link.after(outer, &join.members[link.member].relation))
         })
+    }
+
+    /// Members with one row at most leave the order to the next one, which may need their values to follow an index.
+    fn start_with_single_rows(
+        &mut self,
+        search: &mut Search<'_>,
+        demand: Demand<'_>,
+    ) -> Option<()> {
+        for (member, Member { relation, .. }) in search.join.members.iter().enumerate() {
+            let before = search.start.members;
+            let due = search.named(&search.due(before, member));
+            let is_key = |key: &Order| {
+                relation.slots.contains(&key.slot) || self.key_above(key.slot, relation).is_some()
+            };
+            if search.optional[member].is_none()
+                && search.needs[member] & !before == 0
+                && !relation.acts
+                && !demand.order.iter().any(is_key)
+                && has_one_row(relation, due.clone())
+            {
+                let node = self.best(relation, &due, demand.all_rows())?;
+                search.start = search.start.with(Rc::new(Link {
+                    member,
+                    node,
+                    after: None,
+                }));
+            }
+        }
+        Some(())
     }
 
     /// A join that begins with the member `leader`, whose node `lead` makes under its conditions. Only the member `single` comes
@@ -181,11 +213,12 @@ impl Planner<'_> {
                 if chain.members & 1 << member != 0 || search.needs[member] & !chain.members != 0 {
                     continue;
                 }
-                let link = match chain.members {
-                    0 if search.optional[member].is_none() => {
+                let gives_order = !demand.order.is_empty() && chain.members == search.start.members;
+                let link = match search.optional[member] {
+                    None if gives_order || chain.members == 0 => {
                         self.first_link(search, member, demand, share)
                     }
-                    0 if !demand.order.is_empty() => None,
+                    Some(_) if gives_order => None,
                     // Estimates of less than a row are often wrong, and then each further row would read a whole table.
                     _ => self.link(
                         search,
@@ -210,7 +243,7 @@ impl Planner<'_> {
         chains.pop()
     }
 
-    /// The first member gives the chain its order. It may be sorted before the others are looked up.
+    /// The first member behind the start gives the chain its order. It may be sorted before the others are looked up.
     fn first_link(
         &mut self,
         search: &Search<'_>,
@@ -219,17 +252,17 @@ impl Planner<'_> {
         share: Option<f64>,
     ) -> Option<Rc<Link>> {
         let relation = &search.join.members[member].relation;
-        if !demand
-            .order
-            .iter()
-            .all(|key| relation.slots.contains(&key.slot))
-        {
+        let is_own = |key: &Order| relation.slots.contains(&key.slot);
+        let mut others = demand.order.iter().filter(|key| !is_own(key));
+        if others.any(|key| self.key_above(key.slot, relation).is_none()) {
             return None;
         }
-        let conditions = search.named(&search.due(0, member));
-        let mut plan = |rows| match demand.order {
-            [] => self.best(relation, &conditions, Demand { rows, ..demand }),
-            _ => self.sorted(relation, &conditions, Demand { rows, ..demand }),
+        // Only an index has the order of a key that is not computed yet.
+        let may_sort = !demand.order.is_empty() && demand.order.iter().all(is_own);
+        let conditions = search.named(&search.due(search.start.members, member));
+        let mut plan = |rows| match may_sort {
+            true => self.sorted(relation, &conditions, Demand { rows, ..demand }),
+            false => self.best(relation, &conditions, Demand { rows, ..demand }),
         };
         let mut node = plan(f64::INFINITY)?;
         if let Some(share) = share {

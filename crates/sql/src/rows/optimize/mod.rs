@@ -4,6 +4,7 @@
 //! sets, and go down through all steps that allow it until they meet an index. So a join looks rows up in a view, a union or a
 //! grouped subquery as it does in a table.
 
+mod computed;
 mod derived;
 pub mod direct;
 mod estimates;
@@ -14,6 +15,7 @@ mod partitions;
 mod scans;
 mod steps;
 mod ties;
+mod unique;
 mod windows;
 
 use super::cost::{self, Estimate};
@@ -23,11 +25,15 @@ use super::relation::{Kind, Relation};
 use super::value::{Conditions, Slot, Test, Value};
 use std::sync::Arc;
 use types::Datum;
+pub(super) use unique::has_one_row;
 
 /// Planning gives up after so many: some tens of milliseconds.
 const MAX_ALTERNATIVES: usize = 20_000;
 /// A search of fewer would lose more by copying nodes into a [`memo::Memo`] than it gains.
 const ALTERNATIVES_WITHOUT_MEMO: usize = 200;
+
+/// The most keys that a sort asks its input to be ordered by. Each number of them is a search of its own.
+const MAX_PRESORTED: usize = 3;
 
 /// How the rows will be used.
 #[derive(Clone, Copy)]
@@ -207,6 +213,9 @@ impl Planner<'_> {
         match &relation.kind {
             Kind::Table { .. } => self.scan(relation, conditions, demand),
             Kind::Join(join) => self.join_order(join, &relation.slots, conditions, demand),
+            Kind::Step(Step::Compute(values), input) => {
+                self.computing(relation, values, input, conditions, demand)
+            }
             Kind::Step(step, input) => self.step(relation, step, input, conditions, demand),
             Kind::Ordered(order, input) if order.starts_with(demand.order) => {
                 self.sorted(input, conditions, Demand { order, ..demand })
@@ -225,7 +234,8 @@ impl Planner<'_> {
                 relation,
             )),
             Kind::Union(parts, columns) => {
-                let (below, above) = split(conditions, |it| it.subqueries.is_empty());
+                let (below, above) =
+                    split(conditions, |it| it.has_known_subqueries(&relation.slots));
                 let node = self.appended(
                     parts,
                     columns,
@@ -265,18 +275,18 @@ impl Planner<'_> {
         Some(filter(found, [equal, others].concat(), share))
     }
 
-    /// In the demanded order: as they come, sorted, or sorted within the order of the first key until there are enough.
+    /// In the demanded order: as they come, sorted, or sorted within the order of the first keys until there are enough.
     fn sorted(
         &mut self,
         relation: &Relation,
         conditions: &[Arc<Value>],
         demand: Demand<'_>,
     ) -> Option<Node> {
-        let sort = |input: Node, taken: Estimate, is_presorted| {
+        let sort = |input: Node, taken: Estimate, presorted| {
             let step = Step::Sort {
                 order: demand.order.to_vec(),
                 limit: None,
-                is_presorted,
+                presorted,
             };
             let estimate = taken.each(cost::KEEP).blocking(input.estimate.rows);
             input.then(step, estimate).providing(relation)
@@ -286,28 +296,32 @@ impl Planner<'_> {
             .best(relation, conditions, demand.all_rows())
             .map(|input| {
                 let all = self.collating(input.estimate, demand);
-                sort(input, all, false)
+                sort(input, all, 0)
             });
-        let by_first = Demand {
-            order: &demand.order[..1],
-            rows: demand.rows + 1.0,
-            ..demand
-        };
-        let may_end_early = demand.order.len() > 1 && demand.rows.is_finite();
-        let partial = may_end_early
-            .then(|| self.best(relation, conditions, by_first))
-            .flatten()
-            .map(|input| {
-                let all = input.estimate;
-                let ties = all.rows / self.distinct(demand.order[0].slot).unwrap_or(1.0);
-                let mut node = sort(input, all, true);
-                node.estimate = Estimate {
+        let (mut nodes, mut groups) = (vec![natural, whole], 1.0);
+        for presorted in (1..demand.order.len()).filter(|_| demand.rows.is_finite()) {
+            let by_first = Demand {
+                order: &demand.order[..presorted],
+                rows: demand.rows + 1.0,
+                ..demand
+            };
+            let Some(input) = self.best(relation, conditions, by_first) else {
+                break;
+            };
+            groups *= self.sorted_values(demand.order[presorted - 1].slot, relation, conditions);
+            let (all, ties) = (input.estimate, input.estimate.rows / groups);
+            nodes.push(Some(Node {
+                estimate: Estimate {
                     start: all.until(ties + 1.0),
                     ..all.each(2.0 * cost::KEEP)
-                };
-                node
-            });
-        demand.cheapest([natural, whole, partial])
+                },
+                ..sort(input, all, presorted)
+            }));
+            if ties <= demand.rows || presorted == MAX_PRESORTED {
+                break;
+            }
+        }
+        demand.cheapest(nodes)
     }
 
     /// With what a collation adds to a sort of these rows. DataFusion has that work even where an index has the order.

@@ -90,7 +90,7 @@ impl Planner<'_> {
         let sort = Step::Sort {
             order: order.clone(),
             limit: None,
-            is_presorted: false,
+            presorted: 0,
         };
         let sorted = node.then(bound, taken);
         Some(
@@ -108,9 +108,7 @@ impl Planner<'_> {
         demand: Demand<'_>,
     ) -> Option<Node> {
         let (below, above) = split(conditions, |it| match &relation.kind {
-            Kind::Step(Step::Compute(values), _) => {
-                !values.iter().any(|(slot, _)| it.reads.contains(slot))
-            }
+            Kind::Step(Step::Compute(values), _) => !it.reads_one_of(values),
             Kind::Barrier(_) => it.only_compares(&relation.slots),
             Kind::Union(..) => it.subqueries.is_empty(),
             _ => true,
@@ -164,14 +162,7 @@ impl Planner<'_> {
     ) -> Option<Node> {
         let (mut nodes, mut is_indexed) = (Vec::new(), false);
         for (part, own) in parts {
-            let in_part = |slot| {
-                let at = columns.iter().position(|it| *it == slot);
-                Scalar::Column(at.map_or(slot, |at| own[at]))
-            };
-            let moved = |it: &Value| Value {
-                is_hashable: it.is_hashable,
-                ..Value::new(with_slots(&it.scalar, in_part), it.subqueries.clone())
-            };
+            let moved = |it: &Value| it.moved(columns, own);
             let conditions: Vec<_> = conditions.iter().map(|it| Arc::new(moved(it))).collect();
             let wanted = Wanted {
                 distance: moved(&wanted.distance),

@@ -50,9 +50,12 @@ impl Planner<'_> {
             false => whole.rows * leaves / count,
         };
         let rows = rows.max(1.0);
+        // A merge begins all leaves before its first row.
+        let first = if partitions.merged { leaves } else { 1.0 };
         Estimate {
             rows,
-            rest: whole.rest * rows / whole.rows + (leaves - 1.0) * whole.start,
+            start: first * whole.start,
+            rest: whole.rest * rows / whole.rows + (leaves - first) * whole.start,
             ..whole
         }
     }

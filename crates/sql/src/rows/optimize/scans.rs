@@ -3,15 +3,17 @@
 use super::derived::Candidate;
 use super::{Demand, evaluating, filter, split};
 use crate::direct::access::{List, OrderColumn, conjuncts};
-use crate::direct::choice::{equality_on, list_on, matching, plain_column};
+use crate::direct::choice::{equality_on, list_on, lists_rows, matching, plain_column};
 use crate::direct::derived::FIRST_SORTED;
+use crate::direct::points::{Later, Points, are_combined};
 use crate::direct::rivals::{FEW_ALTERNATIVES, most_alternatives};
 use crate::direct::{AccessPath, Locator, Scalar};
+use crate::rows::bind::guarded;
 use crate::rows::cost::{self, Estimate};
 use crate::rows::plan::{Node, Operator, Order, Scan, Step};
 use crate::rows::planner::Planner;
 use crate::rows::relation::{Kind, Relation};
-use crate::rows::value::{Conditions, Value, with_slots};
+use crate::rows::value::{Conditions, Subquery, Value, with_slots};
 use crate::table_codec::Access;
 use std::sync::Arc;
 
@@ -41,12 +43,15 @@ impl Planner<'_> {
             return None;
         };
         let terms: Vec<Scalar> = conditions.iter().map(|it| as_term(it, relation)).collect();
-        let (order, sorted) = self.in_table(demand.order, relation)?;
+        let (mut order, sorted) = self.in_table(demand.order, relation)?;
+        // All rows are equal in those.
+        order.retain(|key| terms.iter().all(|it| equality_on(it, key.column).is_none()));
+        let all = statistics.rows.max(1.0);
         let plain = |path: AccessPath, used| Candidate {
             is_ordered: path.gives_order(&order),
             path,
             used,
-            probed: None,
+            narrowing: Vec::new(),
             read: None,
         };
         let pruned = |bounds: &[Arc<Value>]| {
@@ -63,17 +68,25 @@ impl Planner<'_> {
             .usable_accesses()
             .filter_map(|access| {
                 let found = matching(codec, access, &terms, &order)?;
-                let bounds = found.used.iter().map(|at| Arc::clone(&conditions[*at]));
-                Some(plain(
-                    AccessPath {
-                        access,
-                        locator: found.locator,
-                        reverse: found.reverse,
-                        partitions: pruned(&Vec::from_iter(bounds)),
-                        ..whole.clone()
-                    },
-                    found.used,
-                ))
+                let bounds =
+                    Vec::from_iter(found.used.iter().map(|at| Arc::clone(&conditions[*at])));
+                let path = AccessPath {
+                    access,
+                    locator: found.locator,
+                    reverse: found.reverse,
+                    merged: found.merged,
+                    ..whole.clone()
+                };
+                let path = path.over_leaves(pruned(&bounds), &order);
+                let read = (!found.narrowing.is_empty()).then(|| {
+                    let most = self.selectivity(&bounds, relation, all);
+                    path.share_finding(most, statistics, self.params, self.ctx)
+                });
+                Some(Candidate {
+                    read,
+                    narrowing: found.narrowing,
+                    ..plain(path, found.used)
+                })
             })
             .collect();
         if !paths.iter().any(|it| is_single(&it.path)) {
@@ -94,7 +107,6 @@ impl Planner<'_> {
         {
             paths.push(plain(whole, Vec::new()));
         }
-        let all = statistics.rows.max(1.0);
         let matches = all
             * self
                 .selectivity(conditions, relation, all)
@@ -104,7 +116,7 @@ impl Planner<'_> {
         for Candidate {
             path,
             used,
-            probed,
+            narrowing,
             read,
             ..
         } in paths
@@ -114,7 +126,7 @@ impl Planner<'_> {
             let (_, rest) = split(conditions, |it| {
                 bounds.iter().any(|bound| std::ptr::eq(&**bound, it))
             });
-            bounds.extend(probed.map(|at| Arc::clone(&conditions[at])));
+            bounds.extend(narrowing.iter().map(|at| Arc::clone(&conditions[*at])));
 
             let mut estimate = self.reading(
                 &path,
@@ -180,10 +192,11 @@ impl Planner<'_> {
         if !bounds.iter().all(is_constant) {
             return;
         }
-        let (unused, used) = split(bounds, |it| {
-            it.is_implied || matches!(it.scalar, Scalar::InList { .. } | Scalar::Call { .. })
-        });
-        let read = match unused.is_empty() {
+        let is_list =
+            |it: &Arc<Value>| matches!(it.scalar, Scalar::InList { .. } | Scalar::Call { .. });
+        let before_list = bounds.iter().position(is_list).unwrap_or(bounds.len());
+        let (_, used) = split(&bounds[..before_list], |it| it.is_implied);
+        let read = match used.len() == bounds.len() {
             true => within,
             false => all * self.selectivity(&used, table, all),
         };
@@ -199,12 +212,15 @@ impl Planner<'_> {
         demand: Demand<'_>,
         mut work: f64,
     ) -> Option<Node> {
+        let is_known = |it: &Subquery| it.is_value_without(&relation.slots);
         let or_within = |most: usize| {
             conditions
                 .iter()
                 .enumerate()
                 .find_map(|(at, it)| match &it.scalar {
-                    Scalar::Or(list) if list.len() <= most && it.subqueries.is_empty() => {
+                    Scalar::Or(list)
+                        if list.len() <= most && it.subqueries.iter().all(is_known) =>
+                    {
                         Some((at, list))
                     }
                     _ => None,
@@ -212,7 +228,7 @@ impl Planner<'_> {
         };
         let (at, alternatives) =
             or_within(FEW_ALTERNATIVES).or_else(|| or_within(most_alternatives(work)))?;
-        let condition = |scalar| Arc::new(Value::new(scalar, Vec::new()));
+        let condition = |scalar| guarded(scalar, &conditions[at].subqueries);
         let (mut others, mut parts) = (
             [&conditions[..at], &conditions[at + 1..]].concat(),
             Vec::new(),
@@ -223,14 +239,18 @@ impl Planner<'_> {
             if alternatives.len() > FEW_ALTERNATIVES && is_spent {
                 return None;
             }
-            let own = conjuncts(alternative).iter().cloned().map(condition);
+            let own = conjuncts(alternative)
+                .iter()
+                .cloned()
+                .map(condition)
+                .map(Arc::new);
             let all: Conditions = others.iter().cloned().chain(own).collect();
             let part = self.best(relation, &all, demand)?;
             work -= part.estimate.total();
             parts.push(part);
             others.push(Arc::new(Value {
                 is_counted: true,
-                ..Value::new(alternative.clone().not_true(), Vec::new())
+                ..condition(alternative.clone().not_true())
             }));
         }
         Some(Node::appended(parts))
@@ -247,7 +267,7 @@ impl Planner<'_> {
             let column = match table.slots.contains(&key.slot) {
                 true => key.slot - table.slots.start,
                 false => {
-                    sorted.push(by_positions(self.made.sorted.get(&key.slot)?, table));
+                    sorted.push(by_positions(self.key_above(key.slot, table)?, table));
                     FIRST_SORTED + sorted.len() - 1
                 }
             };
@@ -276,10 +296,7 @@ impl Planner<'_> {
             let equal = equal.map(|key| List::Values(vec![key.clone()]));
             Some((at, equal.or_else(|| Some(list_on(term, place)?.0))?))
         })?;
-        let rows = match &list {
-            List::Values(keys) => keys.len().max(1) as f64,
-            List::Array(array) => self.elements(array),
-        };
+        let rows = self.length(&list) as f64;
         let scan = Scan {
             path: whole.clone(),
             row_keys: Some(list),
@@ -305,14 +322,7 @@ impl Planner<'_> {
     /// `fetch`: the work of finding the row of an index entry.
     pub(super) fn reading(&self, path: &AccessPath, rows: f64, fetch: f64) -> Estimate {
         let keys = match &path.locator {
-            Locator::Points {
-                list: List::Values(values),
-                ..
-            } => values.len().max(1) as f64,
-            Locator::Points {
-                list: List::Array(array),
-                ..
-            } => self.elements(array),
+            Locator::Points { points, .. } => self.seeks(points) as f64,
             Locator::Range { .. } | Locator::Search(_) => 1.0,
         };
         let fetch = if path.access == Access::Primary {
@@ -336,6 +346,25 @@ impl Planner<'_> {
             rest: (keys - 1.0) * seek,
         }
         .each(cost::ENTRY + fetch)
+    }
+
+    fn length(&self, list: &List) -> usize {
+        match list {
+            List::Values(values) => values.len().max(1),
+            List::Array(array) => self.elements(array) as usize,
+        }
+    }
+
+    fn seeks(&self, points: &Points) -> usize {
+        let mut count = self.length(&points.first);
+        for later in &points.later {
+            match later {
+                Later::AnyOf(list) if !are_combined(count, self.length(list)) => break,
+                Later::AnyOf(list) => count *= self.length(list),
+                Later::Equal(_) | Later::Paired(_) => {}
+            }
+        }
+        count
     }
 
     /// Any column of a catalog can be looked up by its hash. Unless that is a key, outdated rows must first be made again.
@@ -385,11 +414,7 @@ impl Planner<'_> {
         self.made
             .batch_rows
             .insert(first, (all * cost::SEEK + to_renew) / cost::BATCH_ROW);
-        let keys = match &probe {
-            Some((_, List::Values(values))) => values.len() as f64,
-            Some((_, List::Array(array))) => self.elements(array),
-            None => 1.0,
-        };
+        let keys = probe.as_ref().map_or(1, |(_, list)| self.length(list)) as f64;
         let estimate = Estimate {
             rows: all * found,
             once,
@@ -415,17 +440,10 @@ impl Planner<'_> {
 
 /// A condition as [`matching`] takes it.
 pub(super) fn as_term(condition: &Value, table: &Relation) -> Scalar {
-    let own = &table.slots;
-    let is_known_before = condition.subqueries.iter().all(|it| {
-        it.is_value_without(own)
-            && !it.guards.iter().any(|(guard, _)| {
-                guard.any(&mut |part| matches!(part, Scalar::Column(slot) if own.contains(slot)))
-            })
-    });
-    match is_known_before && !matches!(condition.scalar, Scalar::Or(_)) {
-        true => by_positions(&condition.scalar, table),
-        false => Scalar::And(Vec::new()),
-    }
+    let term = (condition.has_known_subqueries(&table.slots))
+        .then(|| by_positions(&condition.scalar, table));
+    term.filter(|it| !matches!(it, Scalar::Or(_)) || lists_rows(it))
+        .unwrap_or(Scalar::And(Vec::new()))
 }
 
 /// With the table's columns by position, and all other slots as parameters.
@@ -437,7 +455,7 @@ pub(super) fn by_positions(scalar: &Scalar, table: &Relation) -> Scalar {
 }
 
 /// Whether it finds one row at most. A unique index may have many NULLs.
-fn is_single(path: &AccessPath) -> bool {
+pub(super) fn is_single(path: &AccessPath) -> bool {
     path.is_point()
         && matches!(&path.locator, Locator::Range { equal, .. } if equal.iter().all(Scalar::is_row_independent))
 }

@@ -1,14 +1,17 @@
 //! Steps over one input: which conditions and demands pass through them.
 
+use super::computed::tests_in_order;
 use super::windows::run_conditions;
 use super::{Demand, evaluating, split};
 use crate::catalog::locale::TextOrder;
+use crate::direct::scalar::Truth;
 use crate::direct::{Scalar, limits};
 use crate::rows::cost::{self, Estimate};
 use crate::rows::plan::{Aggregate, Limit, Node, Operator, Order, Step};
 use crate::rows::planner::Planner;
 use crate::rows::relation::Relation;
-use crate::rows::value::{Slot, Value};
+use crate::rows::value::{Slot, Value, is_same_if_equal};
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Rows that a LIMIT is taken to let through if only its execution tells.
@@ -25,51 +28,23 @@ impl Planner<'_> {
     ) -> Option<Node> {
         let own = &relation.slots;
         let (below, above) = split(conditions, |it| match step {
-            Step::Compute(values) | Step::Unnest { sets: values, .. } => {
-                !values.iter().any(|(slot, _)| it.reads.contains(slot))
-            }
+            Step::Unnest { sets, .. } => !it.reads_one_of(sets),
             Step::Limit(_) => false,
             // A fence. PostgreSQL makes joins of such conditions, above the subquery.
             Step::Filter(none) if none.is_empty() => {
                 it.subqueries.iter().all(|it| it.is_value_without(own))
             }
             Step::Filter(_) => true,
-            _ => {
-                it.reads_any(own)
-                    && it.only_compares(own)
-                    && it
-                        .reads
-                        .iter()
-                        .all(|slot| !own.contains(slot) || is_key(step, *slot))
-            }
+            _ => self.picks_keys(it, step, own),
         });
         let demand = self.before(&above, relation, demand);
         let node = match step {
-            Step::Compute(values)
-                if demand.order.is_empty() && values.iter().any(|(_, it)| it.acts) =>
-            {
-                let node = self.best(input, &below, demand)?;
-                return Some(self.acting(node, values, &above, relation));
-            }
-            Step::Compute(values) | Step::Unnest { sets: values, .. } => {
-                let sorts_by_own = values
-                    .iter()
-                    .any(|(slot, _)| demand.order.iter().any(|key| key.slot == *slot));
-                let sorts_calls = !demand.order.is_empty() && values.iter().any(|(_, it)| it.acts);
-                // A table may have an index of the expression, or one that needs no sort before the calls.
-                if (sorts_by_own || sorts_calls) && !input.is_table() {
-                    return None;
-                }
+            Step::Unnest { sets, .. } if self.may_pass_order(sets, input, demand) => {
                 let node = self.best(input, &below, demand)?;
                 let mut estimate = step.values().into_iter().fold(node.estimate, evaluating);
-                if let Step::Unnest { .. } = step {
-                    estimate.rows *= values
-                        .iter()
-                        .map(|(_, set)| self.elements(&set.scalar))
-                        .fold(1.0, f64::max);
-                    estimate = estimate.each(cost::PASS);
-                }
-                node.then(step.clone(), estimate)
+                let elements = sets.iter().map(|(_, set)| self.elements(&set.scalar));
+                estimate.rows *= elements.fold(1.0, f64::max);
+                node.then(step.clone(), estimate.each(cost::PASS))
             }
             // Calls come before a sort: see also `Planner::fenced`.
             Step::Filter(_) if relation.acts && !demand.order.is_empty() => return None,
@@ -110,7 +85,17 @@ impl Planner<'_> {
             }
             Step::Group {
                 keys, aggregates, ..
-            } => self.grouped(keys, aggregates, input, &below, demand)?,
+            } => {
+                let asked = self.grouped(keys, aggregates, input, &below, demand)?;
+                // In the order of a key, the first groups are complete before all rows are read.
+                let may_end_early = demand.order.is_empty() && demand.rows < asked.estimate.rows;
+                let key = keys.first().filter(|_| may_end_early && !input.acts);
+                let in_order = key.and_then(|key| {
+                    let order = &[Order::ascending(*key)];
+                    self.grouped(keys, aggregates, input, &below, Demand { order, ..demand })
+                });
+                demand.cheapest([Some(asked), in_order])?
+            }
             Step::Window { window, .. } if window.order.starts_with(demand.order) => {
                 let (ends, rest) = run_conditions(relation, window, &below, above);
                 let node = self.windowed_while(window, input, &below, ends, demand)?;
@@ -121,30 +106,14 @@ impl Planner<'_> {
         Some(self.filtered(node, above, relation))
     }
 
-    /// Computes values of which some act. As in PostgreSQL, conditions on the others are tested before those.
-    fn acting(
-        &self,
-        input: Node,
-        values: &[(Slot, Arc<Value>)],
-        conditions: &[Arc<Value>],
-        relation: &Relation,
-    ) -> Node {
-        let (late, early) = split(conditions, |it| {
-            values
-                .iter()
-                .any(|(slot, value)| value.acts && it.reads.contains(slot))
-        });
-        let is_tested =
-            |(slot, _): &(Slot, Arc<Value>)| early.iter().any(|it| it.reads.contains(slot));
-        let (tested, others): (Vec<_>, Vec<_>) = values.iter().cloned().partition(is_tested);
-        let halves = [(tested, early), (others, late)].into_iter();
-        halves
-            .filter(|(values, _)| !values.is_empty())
-            .fold(input, |node, (values, conditions)| {
-                let step = Step::Compute(values);
-                let estimate = step.values().into_iter().fold(node.estimate, evaluating);
-                self.filtered(node.then(step, estimate), conditions, relation)
-            })
+    /// Whether a condition on the rows of a step keeps or drops whole groups or partitions of its input, and cannot fail there.
+    fn picks_keys(&self, condition: &Value, step: &Step, own: &Range<Slot>) -> bool {
+        let read = || condition.reads.iter().filter(|slot| own.contains(slot));
+        let is_alike_in_group = || read().all(|slot| is_same_if_equal(&self.made.types[*slot]));
+        condition.reads_any(own)
+            && read().all(|slot| is_key(step, *slot))
+            && (condition.only_compares(own)
+                || !condition.may_fail && condition.subqueries.is_empty() && is_alike_in_group())
     }
 
     fn limited(
@@ -274,8 +243,11 @@ impl Planner<'_> {
             .extreme()
             .filter(|_| aggregate.filter.is_none())?
             .is_lt();
-        let (slot, texts) = compared_slot(aggregate, input)?;
-        let not_null = Scalar::Column(slot).not_null();
+        let (slot, value, texts) = compared(aggregate, input)?;
+        if !input.slots.contains(&slot) {
+            self.made.sorted.insert(slot, value.clone());
+        }
+        let not_null = value.not_null();
         let conditions = [conditions, &[Arc::new(Value::new(not_null, Vec::new()))]].concat();
         // It does not matter where an index has its NULLs.
         [!ascending, ascending].into_iter().find_map(|nulls_first| {
@@ -295,14 +267,27 @@ impl Planner<'_> {
     }
 }
 
-/// The argument of `min` or `max` and its order, if nothing else is computed for it.
-fn compared_slot(aggregate: &Aggregate, input: &Relation) -> Option<(Slot, TextOrder)> {
+/// The argument of `min` or `max`: its slot, its expression and its order. An expression counts only where a table may have an index of it.
+fn compared(aggregate: &Aggregate, input: &Relation) -> Option<(Slot, Scalar, TextOrder)> {
+    let argument = *aggregate.arguments.first()?;
     match &aggregate.inputs[..] {
-        [] => Some((*aggregate.arguments.first()?, TextOrder::default())),
-        [(_, value)] if value.subqueries.is_empty() => match value.scalar.ordered_value() {
-            (Scalar::Column(slot), texts) if input.slots.contains(slot) => Some((*slot, texts)),
-            _ => None,
-        },
+        [] => Some((argument, Scalar::Column(argument), TextOrder::default())),
+        [(slot, value)] if *slot == argument && value.subqueries.is_empty() => {
+            match value.scalar.ordered_value() {
+                (Scalar::Column(slot), texts) => {
+                    let is_own = input.slots.contains(slot);
+                    is_own.then_some((*slot, Scalar::Column(*slot), texts))
+                }
+                (expression, texts)
+                    if input.is_table()
+                        && value.reads_any(&input.slots)
+                        && tests_in_order(input) =>
+                {
+                    Some((argument, expression.clone(), texts))
+                }
+                _ => None,
+            }
+        }
         _ => None,
     }
 }
@@ -310,7 +295,9 @@ fn compared_slot(aggregate: &Aggregate, input: &Relation) -> Option<(Slot, TextO
 /// Of an extreme row's node. With another condition, the scans from both ends of an index may pass all other rows between them.
 fn tests_only_for_null(node: &Node) -> bool {
     match &node.operator {
-        Operator::Step(Step::Filter(conditions), _) => conditions.len() == 1,
+        Operator::Step(Step::Filter(conditions), _) => {
+            matches!(&conditions[..], [only] if matches!(only.scalar, Scalar::Is { truth: Truth::Null, negated: true, .. }))
+        }
         Operator::Step(_, input) | Operator::Loop { inner: input, .. } => {
             tests_only_for_null(input)
         }
@@ -337,6 +324,11 @@ fn bound_sort(node: &mut Node, above: &Limit) {
         | Operator::Loop {
             outer: input,
             is_left: true,
+            ..
+        }
+        | Operator::Loop {
+            inner: input,
+            is_left: false,
             ..
         } => bound_sort(input, above),
         _ => {}

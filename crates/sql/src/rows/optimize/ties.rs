@@ -9,7 +9,7 @@ use crate::direct::ties::{Halves, MANY_TIES};
 use crate::rows::plan::Node;
 use crate::rows::planner::Planner;
 use crate::rows::relation::Relation;
-use crate::rows::value::{Conditions, Value};
+use crate::rows::value::{Conditions, Value, reads_any};
 use std::sync::Arc;
 
 impl Planner<'_> {
@@ -26,9 +26,7 @@ impl Planner<'_> {
             return None;
         }
         let is_fixed = |value: &Scalar| {
-            !value.any(&mut |it| matches!(it, Scalar::Column(slot) if table.slots.contains(slot)))
-                && !value.is_volatile()
-                && !value.waits()
+            !reads_any(value, &table.slots) && !value.is_volatile() && !value.waits()
         };
         let key = OrderColumn {
             column: key.slot,

@@ -7,6 +7,7 @@ mod cursors;
 mod draws;
 mod groups;
 mod kept;
+mod merge;
 mod nearest;
 pub mod reads;
 mod scan;
@@ -376,14 +377,14 @@ impl<'e> Execution<'e> {
             Step::Sort {
                 order,
                 limit,
-                is_presorted,
+                presorted,
             } => {
                 let end = limit
                     .as_ref()
                     .map(|it| self.range(it))
                     .transpose()?
                     .map_or(usize::MAX, |it| it.end);
-                self.sort(&node.slots, order, end, *is_presorted, input, consumer)
+                self.sort(&node.slots, order, end, *presorted, input, consumer)
             }
             Step::Bound {
                 distance,

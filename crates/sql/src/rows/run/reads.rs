@@ -34,7 +34,7 @@ const PAGE_BYTES: usize = 256 << 10;
 const MAX_PAGES: usize = MAX_BYTES / PAGE_BYTES / 4;
 
 /// A span, whether it is read backwards, and the most rows.
-type PageName = (Span, bool, usize);
+pub(super) type PageName = (Span, bool, usize);
 
 /// See [`ReadView::get_version`].
 type Version = (Value, Timestamp);

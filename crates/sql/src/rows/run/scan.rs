@@ -39,7 +39,7 @@ impl<'e> Execution<'e> {
                 Target::Span(span) => self.span(node, scan, span, consumer),
                 Target::Search(search) => self.search_terms(node, scan, *search, consumer),
                 Target::Walk(walk) => self.walk(node, scan, *walk, consumer),
-                Target::Merged(_) => unreachable!("no path of this executor merges buckets"),
+                Target::Merged(spans) => self.merged(node, scan, spans, consumer),
             })
     }
 
@@ -180,7 +180,7 @@ impl<'e> Execution<'e> {
         Ok(())
     }
 
-    fn entry(
+    pub(super) fn entry(
         &mut self,
         node: &Node,
         scan: &Scan,

@@ -105,7 +105,7 @@ impl<'e> Execution<'e> {
         slots: &[Slot],
         order: &[Order],
         wanted: usize,
-        is_presorted: bool,
+        presorted: usize,
         input: &Node,
         consumer: Consumer<'_, 'e>,
     ) -> Flow {
@@ -119,7 +119,8 @@ impl<'e> Execution<'e> {
         // The first `wanted` rows are sorted, and the best of all up to some time.
         let (mut rows, mut is_cut) = (Rows::new(slots.len()), false);
         self.run(input, &mut |it| {
-            if is_presorted && rows.count > 0 && !it.has(order[0].slot, &rows.get(0)[keys.0[0].0]) {
+            let mut first = keys.0[..presorted].iter();
+            if rows.count > 0 && first.any(|(at, key, _)| !it.has(key.slot, &rows.get(0)[*at])) {
                 is_cut = false;
                 it.aside(slots, &mut |it| {
                     give(it, std::mem::replace(&mut rows, Rows::new(slots.len())))
