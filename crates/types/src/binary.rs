@@ -7,7 +7,7 @@ use crate::array::{Array, ArrayDim, ArrayDims, MAX_DIMENSIONS};
 use crate::datetime::*;
 use crate::encoding::utf8_text;
 use crate::numeric::{MAX_SCALE, big_pow10};
-use crate::text::{fit_char, fit_internal_char, fit_name, fit_varchar};
+use crate::text::{fit_char, fit_name, fit_varchar, internal_char, internal_char_byte};
 use crate::{Datum, Error, Interval, Numeric, Result, SqlState, SqlType, json};
 use bytes::Bytes;
 use num_bigint::{BigInt, BigUint};
@@ -120,9 +120,8 @@ impl Datum {
             }
             SqlType::Name => return Ok(Datum::Text(fit_name(utf8_text(bytes)?).into())),
             SqlType::InternalChar => {
-                let byte = r.fixed::<1>()?;
-                let text = if byte == [0] { "" } else { utf8_text(&byte)? };
-                let datum = Datum::Text(fit_internal_char(text).into());
+                let [byte] = r.fixed::<1>()?;
+                let datum = Datum::Text(internal_char(byte).into());
                 r.finish(sql_type)?;
                 return Ok(datum);
             }
@@ -196,7 +195,7 @@ impl Datum {
             Datum::Float8(v) => out.extend_from_slice(&v.to_be_bytes()),
             Datum::Numeric(v) => write_numeric(v, out),
             Datum::Text(v) if *sql_type == SqlType::InternalChar => {
-                out.push(v.as_bytes().first().copied().unwrap_or(0));
+                out.push(internal_char_byte(v));
             }
             Datum::Text(v) | Datum::Json(v) => out.extend_from_slice(v.as_bytes()),
             Datum::Bytea(v) => out.extend_from_slice(v),

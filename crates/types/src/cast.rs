@@ -7,7 +7,9 @@
 use crate::datetime::*;
 use crate::interval::MICROS_PER_DAY;
 use crate::packed::{self, citext::CITEXT};
-use crate::text::{FormatContext, fit_char, fit_internal_char, fit_name, fit_varchar};
+use crate::text::{
+    FormatContext, fit_char, fit_name, fit_varchar, internal_char, internal_char_byte,
+};
 use crate::{Array, Datum, Error, Jsonb, Numeric, Result, SqlState, SqlType, json};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -174,9 +176,9 @@ fn cast_value(
         return to_string_type(datum, from, to, context, ctx);
     }
     match (&datum, to) {
-        (Datum::Text(text), SqlType::Int4) if *from == SqlType::InternalChar => Ok(Datum::Int4(
-            i32::from(text.as_bytes().first().copied().unwrap_or(0) as i8),
-        )),
+        (Datum::Text(text), SqlType::Int4) if *from == SqlType::InternalChar => {
+            Ok(Datum::Int4(i32::from(internal_char_byte(text) as i8)))
+        }
         // Only in a literal do the fields of the type say what a number without a unit means.
         (Datum::Text(text), SqlType::Interval(Some(_))) => {
             Ok(Datum::parse_text(text, &SqlType::Interval(None), ctx)?.fit_time(to))
@@ -283,8 +285,7 @@ fn to_string_type(
         Datum::Bool(v) if *to != SqlType::InternalChar => if v { "true" } else { "false" }.into(),
         Datum::Int4(v) if *to == SqlType::InternalChar => {
             let byte = i8::try_from(v).map_err(|_| out_of_range("\"char\""))? as u8;
-            let text = char::from(byte & 0x7f).to_string();
-            if byte == 0 { "".into() } else { text.into() }
+            internal_char(byte).into()
         }
         other => other.to_text(from, ctx).into(),
     };
@@ -300,7 +301,7 @@ fn to_string_type(
         }
         SqlType::Char(limit) => fit_char(&text, *limit, cut)?,
         SqlType::Name => fit_name(&text).into(),
-        SqlType::InternalChar => fit_internal_char(&text).into(),
+        SqlType::InternalChar => internal_char(internal_char_byte(&text)).into(),
         _ => text,
     }))
 }

@@ -19,8 +19,8 @@ mod read;
 pub mod style;
 mod write;
 
-pub(crate) use fit::fit_internal_char;
 pub use fit::{fit_char, fit_name, fit_varchar};
+pub(crate) use fit::{internal_char, internal_char_byte};
 pub(crate) use read::invalid_syntax;
 pub use read::read_bytea;
 pub use style::{DateStyle, IntervalStyle, Style};
@@ -90,7 +90,7 @@ impl Datum {
             SqlType::Varchar(limit) => Datum::Text(fit_varchar(text, *limit, false)?.into()),
             SqlType::Char(limit) => Datum::Text(fit_char(text, *limit, false)?),
             SqlType::Name => Datum::Text(fit_name(text).into()),
-            SqlType::InternalChar => Datum::Text(fit_internal_char(text).into()),
+            SqlType::InternalChar => Datum::Text(internal_char(internal_char_byte(text)).into()),
             SqlType::Bytea => Datum::Bytea(Bytes::from(read_bytea(text)?)),
             SqlType::Date => Datum::Date(datetime_parse::parse_date(text, ctx.parsing())?),
             SqlType::Time(_) => {

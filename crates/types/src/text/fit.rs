@@ -66,8 +66,25 @@ pub fn fit_name(text: &str) -> &str {
     &text[..end]
 }
 
-/// The first byte, as `"char"` keeps it; a multi-byte character is kept whole.
-pub(crate) fn fit_internal_char(text: &str) -> &str {
-    let end = text.chars().next().map_or(0, char::len_utf8);
-    &text[..end]
+/// The byte that a text stands for as a `"char"`: its first, unless the whole is an octal escape.
+pub(crate) fn internal_char_byte(text: &str) -> u8 {
+    match *text.as_bytes() {
+        [
+            b'\\',
+            high @ b'0'..=b'7',
+            middle @ b'0'..=b'7',
+            low @ b'0'..=b'7',
+        ] => (high & 3) << 6 | (middle & 7) << 3 | (low & 7),
+        [first, ..] => first,
+        [] => 0,
+    }
+}
+
+/// A `"char"` is kept as the text that shows it. That of a byte beyond ASCII is an octal escape.
+pub(crate) fn internal_char(byte: u8) -> String {
+    match byte {
+        0 => String::new(),
+        1..0x80 => char::from(byte).to_string(),
+        _ => format!("\\{byte:o}"),
+    }
 }

@@ -23,8 +23,11 @@ pub(super) fn register(d: &mut Definitions<'_>) {
             typed!(|a: &str, b: &str| distance(a, b, [1; 3])?),
         );
     }
-    d.strict(
-        "levenshtein(text, text, int4, int4, int4) int4",
+    d.strict_all(
+        &[
+            "levenshtein(text, text, int4, int4, int4) int4",
+            "levenshtein_less_equal(text, text, int4, int4, int4, int4) int4",
+        ],
         typed!(
             |a: &str, b: &str, insert: i32, delete: i32, replace: i32| distance(
                 a,

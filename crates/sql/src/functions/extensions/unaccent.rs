@@ -2,12 +2,18 @@
 
 use crate::functions::define::*;
 use crate::functions::typed::typed;
+use rustc_hash::FxHashMap;
+use std::sync::LazyLock;
 use types::Error;
-use unicode_normalization::UnicodeNormalization;
 
-/// What Unicode does not decompose: each character before what stands for it.
-const REPLACEMENTS: &str = "ßss ẞSS æae ÆAE œoe ŒOE øo ØO đd ĐD ðd ÐD þth ÞTH łl ŁL ħh ĦH ıi ŧt ŦT ŋn ŊN \
-    ŀl ĿL ёе ЁЕ ‘' ’' “\" ”\" –- —- …... «<< »>> ©(C) ®(R) ¡! ¿? ×* ÷/";
+/// Each line of the file has a text, and then the characters for which PostgreSQL 18's `unaccent` answers with it.
+static REPLACEMENTS: LazyLock<FxHashMap<char, &str>> = LazyLock::new(|| {
+    let lines = include_str!("unaccent.tsv").lines();
+    lines
+        .filter_map(|line| line.split_once('\t'))
+        .flat_map(|(plain, marked)| marked.chars().map(move |c| (c, plain)))
+        .collect()
+});
 
 pub(super) fn register(d: &mut Definitions<'_>) {
     let mut d = d.with(crate::functions::Volatility::Stable);
@@ -37,17 +43,8 @@ pub(in crate::functions) fn unaccent(text: &str) -> String {
     for c in text.chars() {
         if c.is_ascii() {
             out.push(c);
-        } else if let Some(plain) = REPLACEMENTS
-            .split(' ')
-            .find_map(|rule| rule.strip_prefix(c))
-        {
+        } else if let Some(plain) = REPLACEMENTS.get(&c) {
             out.push_str(plain);
-        } else if matches!(c, '\u{c0}'..='\u{24f}' | '\u{300}'..='\u{3ce}' | '\u{1e00}'..='\u{1fff}' | '\u{fb00}'..='\u{fb06}')
-        {
-            out.extend(
-                c.nfkd()
-                    .filter(|part| !('\u{300}'..='\u{36f}').contains(part)),
-            );
         } else {
             out.push(c);
         }
