@@ -257,6 +257,117 @@ async fn a_prepared_fetch_is_described_by_the_cursor_of_the_moment() {
 }
 
 #[tokio::test]
+async fn fetch_and_execute_do_not_keep_the_columns_of_a_namesake() {
+    let world = crate::gateways::World::new().await;
+    for items in ["1", "'a', 'b'"] {
+        let mut client = world.client(0).await;
+        client
+            .ok(&format!(
+                "BEGIN; DECLARE c CURSOR FOR SELECT {items}; PREPARE p AS SELECT {items}"
+            ))
+            .await;
+        for text in ["EXECUTE p", "FETCH ALL IN c"] {
+            let session = &mut client.session;
+            session.parse(text, text, &[]).await.expect(text);
+            session.bind("", text, &[], &[], &[]).await.expect(text);
+            session.execute("", 0, false).await.expect(text);
+        }
+        client.session.close_portal("c");
+        client.ok("DECLARE c CURSOR FOR SELECT true").await;
+        let session = &mut client.session;
+        session
+            .bind("", "FETCH ALL IN c", &[], &[], &[])
+            .await
+            .expect("a portal");
+        session
+            .execute("", 0, false)
+            .await
+            .expect("the new cursor's row");
+        client.ok("COMMIT").await;
+    }
+    world.end().await;
+}
+
+#[tokio::test]
+async fn parameters_of_an_inner_query_follow_a_new_type() {
+    let world = crate::gateways::World::new().await;
+    let mut client = world.client(0).await;
+    client.ok("CREATE TABLE t (a int)").await;
+    for (name, oid) in [("int", 23), ("text", 25)] {
+        client
+            .ok(&format!("ALTER TABLE t ALTER a TYPE {name}"))
+            .await;
+        for outer in ["DECLARE c CURSOR FOR", "CREATE TABLE u AS", "EXPLAIN"] {
+            let text = format!("{outer} SELECT * FROM t WHERE a = $1");
+            client.session.parse("", &text, &[]).await.expect(outer);
+            let (types, _) = client.session.describe_statement("").await.expect(outer);
+            assert_eq!(types, [oid], "{text}");
+        }
+    }
+    world.end().await;
+}
+
+/// Runs a statement in a portal, both of this name, up to its first row. Gives the SQLSTATE of a failure.
+async fn first_row(session: &mut sql::session::Session, name: &str, text: &str) -> Option<String> {
+    session.close_statement(name);
+    let run = async {
+        session.parse(name, text, &[]).await?;
+        session.bind(name, name, &[], &[], &[]).await?;
+        session.execute(name, 1, false).await
+    };
+    run.await.err().map(|it| it.state.as_str().to_owned())
+}
+
+#[tokio::test]
+async fn portals_and_statements_do_not_run_themselves() {
+    let world = crate::gateways::World::new().await;
+    let mut client = world.client(0).await;
+    client.ok("CREATE FUNCTION f(c refcursor) RETURNS int LANGUAGE plpgsql AS 'BEGIN MOVE c; RETURN 1; END'; PREPARE p AS SELECT 1").await;
+    client
+        .session
+        .parse("q", "EXECUTE p", &[])
+        .await
+        .expect("a statement");
+    for (text, state) in [
+        ("MOVE p", "55000"),
+        ("SELECT f('p')", "55000"),
+        ("EXECUTE q", "0A000"),
+    ] {
+        client.ok("BEGIN").await;
+        assert_eq!(
+            first_row(&mut client.session, "p", text).await.as_deref(),
+            Some(state),
+            "{text}"
+        );
+        client.ok("ROLLBACK").await;
+    }
+    world.end().await;
+}
+
+#[tokio::test]
+async fn a_portal_rests_in_a_failed_block_and_ends_with_its_savepoint() {
+    let world = crate::gateways::World::new().await;
+    let mut client = world.client(0).await;
+    let rows = "VALUES (1), (2), (3)";
+    client.ok("BEGIN; DECLARE c CURSOR FOR SELECT 1").await;
+    assert_eq!(first_row(&mut client.session, "early", rows).await, None);
+    client.ok("SAVEPOINT s").await;
+    assert_eq!(first_row(&mut client.session, "late", rows).await, None);
+    assert_eq!(
+        first_row(&mut client.session, "c", rows).await.as_deref(),
+        Some("42P03")
+    );
+    client.session.fail();
+    assert!(client.session.execute("early", 1, false).await.is_err());
+    client.ok("ROLLBACK TO s").await;
+    assert!(client.session.execute("early", 1, false).await.is_ok());
+    assert!(client.session.execute("late", 1, false).await.is_err());
+    client.ok("CLOSE ALL").await;
+    assert!(client.session.describe_portal("early").is_err());
+    world.end().await;
+}
+
+#[tokio::test]
 async fn a_row_that_no_other_node_could_be_sent_is_refused() {
     let world = crate::gateways::World::new().await;
     let mut client = world.client(0).await;

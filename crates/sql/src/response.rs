@@ -116,6 +116,8 @@ pub struct CopyPiece {
 pub enum RowsTag {
     /// `SELECT 5`, `FETCH 5`, `UPDATE 5` …
     Counted(&'static str),
+    /// `FETCH 5` of a BINARY cursor. The simple protocol sends these rows in binary form.
+    BinaryFetch,
     /// `INSERT 0 5`.
     Insert,
     /// As it stands: `EXPLAIN`, `SHOW`.
@@ -129,6 +131,7 @@ impl RowsTag {
     pub fn with_count(&self, rows: u64) -> String {
         let (command, counts) = match self {
             RowsTag::Counted(command) => (*command, true),
+            RowsTag::BinaryFetch => ("FETCH", true),
             RowsTag::Insert => ("INSERT 0", true),
             RowsTag::Fixed(tag) => (*tag, false),
         };

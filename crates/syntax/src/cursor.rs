@@ -5,6 +5,15 @@ use crate::lexer::{Symbol, TokenKind};
 use crate::parser::Parser;
 use types::Result;
 
+/// What DECLARE says of a cursor beside its query.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CursorOptions {
+    pub hold: bool,
+    /// SCROLL or NO SCROLL, if it says so.
+    pub scroll: Option<bool>,
+    pub binary: bool,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchStatement {
     pub cursor: String,

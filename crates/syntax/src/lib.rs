@@ -51,7 +51,7 @@ pub use change::{
 pub use copy::{
     CopyDirection, CopyHeader, CopyKind, CopyOptions, CopySource, CopyStatement, CopyVerbosity,
 };
-pub use cursor::{FetchCount, FetchStatement};
+pub use cursor::{CursorOptions, FetchCount, FetchStatement};
 pub use definition::access;
 pub use definition::amendment::Amendment;
 pub use definition::collation;

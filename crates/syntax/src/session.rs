@@ -362,10 +362,10 @@ impl Parser<'_> {
 
     fn declare(&mut self) -> Result<Statement> {
         let name = self.folded_name()?;
-        let mut scroll = None;
+        let (mut scroll, mut binary) = (None, false);
         loop {
-            if self.at(K::Binary) {
-                return Err(Error::unsupported("DECLARE … BINARY CURSOR"));
+            if self.eat(K::Binary) {
+                binary = true;
             } else if self.eat_all(&[K::No, K::Scroll]) {
                 scroll = Some(false);
             } else if self.eat(K::Scroll) {
@@ -382,8 +382,11 @@ impl Parser<'_> {
         self.expect(K::For)?;
         Ok(Statement::Declare {
             name,
-            hold,
-            scroll,
+            options: crate::CursorOptions {
+                hold,
+                scroll,
+                binary,
+            },
             query: self.query_or_change(true)?,
         })
     }

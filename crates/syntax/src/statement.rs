@@ -4,7 +4,7 @@
 //! statements, cursors, COPY, maintenance) is small and PostgreSQL's own.
 
 use crate::copy::CopyStatement;
-use crate::cursor::FetchStatement;
+use crate::cursor::{CursorOptions, FetchStatement};
 use crate::definition::{ExtraStatement, select_into};
 use crate::keywords::Keyword as K;
 use crate::lexer::{Symbol, TokenKind};
@@ -113,9 +113,7 @@ pub enum Statement {
     Deallocate(Option<String>),
     Declare {
         name: String,
-        hold: bool,
-        /// SCROLL or NO SCROLL, if it says so.
-        scroll: Option<bool>,
+        options: CursorOptions,
         query: Box<ast::Query>,
     },
     Fetch(FetchStatement),
@@ -325,6 +323,17 @@ impl Statement {
                 | Statement::CreateMaterializedView { .. }
                 | Statement::Maintenance { .. }
         )
+    }
+
+    /// Whether it names a prepared statement to run or explain.
+    pub fn executes_another(&self) -> bool {
+        match self {
+            Statement::Explain { statement, .. } => statement.executes_another(),
+            other => matches!(
+                other,
+                Statement::Execute { .. } | Statement::CreateTableAsExecute { .. }
+            ),
+        }
     }
 
     /// May run in a failed transaction block.

@@ -24,7 +24,7 @@ use crate::wire::stream::Transport;
 use futures::StreamExt;
 use sql::cancel::{CancelToken, transaction_timeout};
 use sql::monitor::log;
-use sql::response::{Response, RowChunk, RowSet, RowSource, TransactionStatus};
+use sql::response::{Response, RowChunk, RowSet, RowSource, RowsTag, TransactionStatus};
 use sql::session::Session;
 use sql::session::limits::TimeLimit;
 use std::future::poll_fn;
@@ -561,10 +561,15 @@ impl<'a, S: Transport> Conversation<'a, S> {
                 return Ok(None);
             }
             Response::Rows { set, tag } => {
-                if formats.is_none() {
-                    self.io.output.row_description(&set.columns, &[]);
+                let is_described = formats.is_some();
+                let formats = match (formats, &tag) {
+                    (None, RowsTag::BinaryFetch) => &[1][..],
+                    _ => formats.unwrap_or_default(),
+                };
+                let formats = expand_formats(formats, set.columns.len())?;
+                if !is_described {
+                    self.io.output.row_description(&set.columns, &formats);
                 }
-                let formats = expand_formats(formats.unwrap_or_default(), set.columns.len())?;
                 let sent = self.send_rows(set, &formats, &context).await?;
                 tag.with_count(sent)
             }

@@ -29,7 +29,7 @@ pub fn pg_cursors(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("name", text(&cursor.name)),
             ("statement", text(&cursor.text)),
             ("is_holdable", bool(cursor.hold)),
-            ("is_binary", bool(false)),
+            ("is_binary", bool(cursor.binary)),
             ("is_scrollable", bool(cursor.scroll)),
             ("creation_time", Datum::TimestampTz(cursor.declared_at)),
         ])?;

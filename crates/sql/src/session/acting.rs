@@ -52,7 +52,7 @@ impl Session {
             Statement::Discard(_) => "execute DISCARD",
             Statement::Channel(ChannelStatement::Listen(_)) => "execute LISTEN",
             Statement::Channel(ChannelStatement::Unlisten(_)) => "execute UNLISTEN",
-            Statement::Declare { hold: true, .. } => "create a cursor WITH HOLD",
+            Statement::Declare { options, .. } if options.hold => "create a cursor WITH HOLD",
             _ => return Ok(()),
         })
     }

@@ -33,7 +33,10 @@ impl Session {
                     .on(table.object())
                     .has_any(Privileges::MAINTAIN)
             {
-                self.instance.analyze(&table, &ctx.view).await?;
+                let unstored = self.instance.analyze(&table, &ctx.view).await?;
+                self.active_mut()?
+                    .analyses
+                    .extend(unstored.map(|it| (table.oid, it)));
             } else if !names.is_empty() {
                 ctx.effects.warn(Error::new(
                     SqlState::WARNING,

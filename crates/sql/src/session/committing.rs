@@ -124,13 +124,21 @@ impl Session {
     }
 
     async fn commit_checked(&mut self) -> Result<()> {
-        let Some(active) = self.active.take() else {
+        let Some(mut active) = self.active.take() else {
             return Ok(());
         };
+        let analyses = std::mem::take(&mut active.analyses);
         let result = active.commit(&self.instance).await;
         self.note_transaction(result.is_ok());
         self.after_transaction(result.is_ok());
         self.seen = self.seen.max(result?);
+        for analysis in analyses.values() {
+            // It is committed, however this ends. A query that misses statistics has them gathered again.
+            if let Err(error) = Box::pin(self.instance.store_analysis(analysis)).await {
+                tracing::debug!("statistics are not stored: {error}");
+                break;
+            }
+        }
         Ok(())
     }
 

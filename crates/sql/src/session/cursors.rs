@@ -1,14 +1,17 @@
 //! DECLARE, FETCH, MOVE, CLOSE.
 
 use super::Session;
+use super::extended::Execution;
 use super::listed::ListedCursor;
 use super::prepared::Prepared;
+use super::retry::Place;
 use super::scroll::{Cursor, Reading, Source};
 use crate::catalog::descriptor::Table;
-use crate::response::{Response, RowSet, RowSource, RowsTag};
+use crate::response::{Response, RowCursor, RowSet, RowSource, RowsTag};
+use futures::future::BoxFuture;
 use sqlparser::ast;
 use std::sync::Arc;
-use syntax::{FetchCount, FetchStatement, Statement};
+use syntax::{CursorOptions, FetchCount, FetchStatement, Statement};
 use txn::kv::Key;
 use types::{Datum, Error, Result, SqlState};
 
@@ -16,24 +19,23 @@ impl Session {
     pub(super) async fn run_declare(
         &mut self,
         name: &str,
-        hold: bool,
-        scroll: Option<bool>,
+        options: CursorOptions,
         query: &ast::Query,
         declaration: &Prepared,
         params: &[Datum],
     ) -> Result<&'static str> {
+        let CursorOptions {
+            hold,
+            scroll,
+            binary,
+        } = options;
         if !hold && !self.counts_as_block() {
             return Err(Error::new(
                 SqlState::NO_ACTIVE_SQL_TRANSACTION,
                 "DECLARE CURSOR can only be used in transaction blocks",
             ));
         }
-        if self.cursors.contains_key(name) {
-            return Err(Error::new(
-                SqlState::DUPLICATE_CURSOR,
-                format!("cursor \"{name}\" already exists"),
-            ));
-        }
+        self.require_free_cursor_name(name)?;
         let text: Arc<str> = query.to_string().into();
         let statement = Statement::Query(Box::new(query.clone()));
         let prepared: Arc<Prepared> =
@@ -51,12 +53,24 @@ impl Session {
             text: Arc::clone(&declaration.text),
             hold,
             scroll: scroll != Some(false),
+            binary,
             declared_at: self.expr_settings.statement_micros,
         });
         let cursor = Cursor::new(rows, listed, scroll, self.cursors_declared);
         self.cursors_declared += 1;
         self.cursors.insert(name.to_string(), cursor);
         Ok("DECLARE CURSOR")
+    }
+
+    /// Cursors and portals share their names.
+    pub(super) fn require_free_cursor_name(&self, name: &str) -> Result<()> {
+        if self.cursors.contains_key(name) || self.portals.get(name).is_some() {
+            return Err(Error::new(
+                SqlState::DUPLICATE_CURSOR,
+                format!("cursor \"{name}\" already exists"),
+            ));
+        }
+        Ok(())
     }
 
     /// The rows of a cursor that WHERE CURRENT OF can name, or that locks them as it is read.
@@ -89,7 +103,17 @@ impl Session {
 
     pub(super) async fn run_fetch(&mut self, fetch: &FetchStatement) -> Result<Response> {
         if !self.cursors.contains_key(&fetch.cursor) {
-            if self.portals.get(&fetch.cursor).is_some() {
+            if let Some(portal) = self.portals.get(&fetch.cursor) {
+                // Portals that fetch from each other could nest without a bound.
+                let inner = &portal.prepared;
+                if inner.columns.is_none()
+                    || matches!(
+                        inner.statement,
+                        Statement::Fetch(_) | Statement::Execute { .. }
+                    )
+                {
+                    return Err(super::portals::cannot_run(&fetch.cursor));
+                }
                 return self.fetch_from_portal(fetch).await;
             }
             return Err(no_cursor(&fetch.cursor));
@@ -116,8 +140,49 @@ impl Session {
             columns,
             rows: RowSource::counted(rows, memory),
         };
-        let tag = RowsTag::Counted("FETCH");
+        let tag = match cursor.is_binary() {
+            true => RowsTag::BinaryFetch,
+            false => RowsTag::Counted("FETCH"),
+        };
         Ok(Response::Rows { set, tag })
+    }
+
+    /// Execute takes a cursor for a portal: it gives the next rows, or all if `max_rows` is 0.
+    ///
+    /// In a box as [`Session::dispatch`] is.
+    pub(super) fn execute_cursor<'a>(
+        &'a mut self,
+        name: &'a str,
+        max_rows: u32,
+        last: bool,
+    ) -> BoxFuture<'a, Result<Execution>> {
+        let count = match max_rows {
+            0 => FetchCount::All,
+            rows => FetchCount::Rows(rows.into()),
+        };
+        let fetch = FetchStatement {
+            cursor: name.to_owned(),
+            count,
+            moves_only: false,
+        };
+        let text = format!("FETCH FROM {}", crate::ddl::quote_ident(name));
+        let place = Place {
+            in_script: false,
+            last,
+            described: true,
+        };
+        Box::pin(async move {
+            let prepared = Arc::new(self.plan(text.into(), Statement::Fetch(fetch), Vec::new())?);
+            self.note_query(&prepared.text);
+            let Response::Rows { set, .. } =
+                self.execute_prepared(prepared, &[], None, place).await?
+            else {
+                return Err(Error::internal("FETCH gave no rows"));
+            };
+            let tag = RowsTag::Counted("SELECT");
+            self.send_rows(name, RowCursor::new(set), tag, max_rows)
+                .await
+        })
     }
 
     /// A portal of the extended protocol is a cursor, too: one that goes forward.
@@ -142,6 +207,7 @@ impl Session {
         match name {
             None => {
                 self.cursors.clear();
+                self.portals.undo_to(0);
                 Ok("CLOSE CURSOR ALL")
             }
             Some(name) if self.portals.get(name).is_some() => {

@@ -110,6 +110,7 @@ impl Session {
         if let Some(text) = shared.as_deref()
             && let Some(plan) = self.kept_plan(text)
         {
+            self.refuse_in_failed_block(&plan.statement)?;
             // The client may ask for its columns next.
             if run::is_planned(&plan.statement) {
                 self.see_definitions().await?;
@@ -138,6 +139,7 @@ impl Session {
         let prepared = Arc::new(prepared);
         if let Some(shared) = shared.as_deref()
             && (types.is_empty() || run::is_planned(&prepared.statement))
+            && !prepared.has_inner_parameters()
             && is_statement(commented.bare, text)
         {
             self.keep_plan(shared, &prepared);
@@ -303,7 +305,10 @@ impl Session {
         let origin = origin.unwrap_or_default();
         self.trace_message(origin);
         let mut prepared = self.statement_for_message(statement).await?;
-        self.portals.check_new(portal)?;
+        if !portal.is_empty() {
+            self.require_free_cursor_name(portal)?;
+            self.portals.check_room()?;
+        }
         let types = &prepared.parameter_types;
         if params.len() != types.len() {
             return Err(Error::new(
@@ -390,9 +395,20 @@ impl Session {
     /// Execute: all rows when `max_rows` is 0. `last`: Sync follows, so that the implicit transaction may end
     /// before the answer is given out.
     pub async fn execute(&mut self, name: &str, max_rows: u32, last: bool) -> Result<Execution> {
-        let portal = self.portals.get_mut(name).ok_or_else(|| no_portal(name))?;
-        match std::mem::replace(&mut portal.state, PortalState::New) {
+        if let Some(portal) = self.portals.get(name)
+            && !matches!(portal.state, PortalState::New)
+        {
+            self.refuse_in_failed_block(&portal.prepared.statement)?;
+        }
+        let Some(portal) = self.portals.get_mut(name) else {
+            return match self.cursors.contains_key(name) {
+                true => self.execute_cursor(name, max_rows, last).await,
+                false => Err(no_portal(name)),
+            };
+        };
+        match std::mem::replace(&mut portal.state, PortalState::Unusable) {
             PortalState::New => {}
+            PortalState::Unusable => return Err(super::portals::cannot_run(name)),
             PortalState::Suspended(rows, tag) => {
                 self.begin_limits();
                 self.end_limits();
@@ -452,7 +468,7 @@ impl Session {
         }
     }
 
-    async fn send_rows(
+    pub(super) async fn send_rows(
         &mut self,
         name: &str,
         mut rows: RowCursor,
@@ -506,8 +522,10 @@ impl Session {
         self.statements.remove(name);
     }
 
+    /// Or a cursor of DECLARE.
     pub fn close_portal(&mut self, name: &str) {
         self.portals.remove(name);
+        self.cursors.remove(name);
     }
 }
 

@@ -27,6 +27,7 @@ pub struct ListedCursor {
     pub text: Arc<str>,
     pub hold: bool,
     pub scroll: bool,
+    pub binary: bool,
     /// Unix microseconds.
     pub declared_at: i64,
 }

@@ -25,6 +25,8 @@ pub struct Portal {
 
 pub enum PortalState {
     New,
+    /// It runs, or has failed.
+    Unusable,
     /// Some rows were sent; these are left.
     Suspended(RowCursor, RowsTag),
     Done(RowsTag),
@@ -34,19 +36,15 @@ pub enum PortalState {
 #[derive(Default)]
 pub struct Portals {
     unnamed: Option<Portal>,
-    named: BTreeMap<String, Portal>,
+    /// Each with the number of those that were made before it.
+    named: BTreeMap<String, (u64, Portal)>,
+    made: u64,
 }
 
 impl Portals {
-    /// Whether a portal of this name may be made: the unnamed one always, in place of the last.
-    pub fn check_new(&self, name: &str) -> Result<()> {
-        if self.named.contains_key(name) {
-            return Err(Error::new(
-                SqlState::DUPLICATE_CURSOR,
-                format!("cursor \"{name}\" already exists"),
-            ));
-        }
-        if !name.is_empty() && self.named.len() >= MAX_PORTALS {
+    /// Whether one more with a name may be made.
+    pub fn check_room(&self) -> Result<()> {
+        if self.named.len() >= MAX_PORTALS {
             return Err(Error::new(
                 SqlState::PROGRAM_LIMIT_EXCEEDED,
                 format!("more than {MAX_PORTALS} portals in a transaction"),
@@ -59,7 +57,8 @@ impl Portals {
         match name {
             "" => self.unnamed = Some(portal),
             name => {
-                self.named.insert(name.to_string(), portal);
+                self.named.insert(name.to_string(), (self.made, portal));
+                self.made += 1;
             }
         }
     }
@@ -67,14 +66,14 @@ impl Portals {
     pub fn get(&self, name: &str) -> Option<&Portal> {
         match name {
             "" => self.unnamed.as_ref(),
-            name => self.named.get(name),
+            name => self.named.get(name).map(|(_, it)| it),
         }
     }
 
     pub fn get_mut(&mut self, name: &str) -> Option<&mut Portal> {
         match name {
             "" => self.unnamed.as_mut(),
-            name => self.named.get_mut(name),
+            name => self.named.get_mut(name).map(|(_, it)| it),
         }
     }
 
@@ -87,8 +86,25 @@ impl Portals {
         }
     }
 
+    /// What ROLLBACK TO a savepoint set now returns to.
+    pub fn mark(&self) -> u64 {
+        self.made
+    }
+
+    /// Closes the named ones that were made since.
+    pub fn undo_to(&mut self, mark: u64) {
+        self.named.retain(|_, (number, _)| *number < mark);
+    }
+
     pub fn clear(&mut self) {
         self.unnamed = None;
         self.named.clear();
     }
+}
+
+pub fn cannot_run(name: &str) -> Error {
+    Error::new(
+        SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+        format!("portal \"{name}\" cannot be run"),
+    )
 }

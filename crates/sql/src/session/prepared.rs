@@ -85,6 +85,12 @@ pub enum Plan {
 }
 
 impl Prepared {
+    /// Whether the types of its parameters are those of a query within it, as in DECLARE. Nothing tells when a definition
+    /// has outdated them, so it must not be found by its text later.
+    pub(super) fn has_inner_parameters(&self) -> bool {
+        matches!(self.plan, Plan::Other) && !self.parameter_types.is_empty()
+    }
+
     /// The types of its parameters, to plan a part of it with.
     pub fn declared_types(&self) -> Vec<Option<SqlType>> {
         self.parameter_types.iter().cloned().map(Some).collect()
@@ -434,7 +440,13 @@ impl Session {
     }
 
     pub(super) fn keep_plan(&self, text: &str, plan: &Arc<Prepared>) {
-        (self.instance.plans).put(self.plan_key(text), Arc::clone(plan));
+        // The columns of these are those of a cursor or a statement that only this session has, and only for now.
+        if !matches!(
+            plan.statement,
+            Statement::Fetch(_) | Statement::Execute { .. }
+        ) {
+            (self.instance.plans).put(self.plan_key(text), Arc::clone(plan));
+        }
     }
 
     /// A transaction that has other definitions than the newest keeps its plans apart, so that they do not replace those of other sessions.

@@ -35,7 +35,9 @@ impl Session {
         params: &[Datum],
         place: Place,
     ) -> Result<Response> {
-        let described = place.described.then(|| prepared.columns.clone()).flatten();
+        // FETCH is described by its cursor, not by its plan.
+        let is_described = place.described && !matches!(prepared.statement, Statement::Fetch(_));
+        let described = is_described.then(|| prepared.columns.clone()).flatten();
         self.is_in_script = place.in_script;
         self.is_alone =
             self.active.is_none() && (place.last || is_concurrent_index(&prepared.statement));

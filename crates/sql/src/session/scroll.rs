@@ -93,7 +93,7 @@ pub(super) struct Cursor {
     came: usize,
     at_end: bool,
     /// Its line in `pg_cursors`.
-    _listed: Arc<ListedCursor>,
+    listed: Arc<ListedCursor>,
 }
 
 impl Cursor {
@@ -115,7 +115,7 @@ impl Cursor {
             position: 0,
             came: 0,
             at_end: false,
-            _listed: listed,
+            listed,
         }
     }
 
@@ -133,6 +133,10 @@ impl Cursor {
     /// Whether ROLLBACK TO a savepoint leaves it, which was set when so many cursors had been declared.
     pub fn is_older_than(&self, declared: u64) -> bool {
         self.held || self.number < declared
+    }
+
+    pub fn is_binary(&self) -> bool {
+        self.listed.binary
     }
 
     pub fn columns(&self) -> &Arc<[ResultColumn]> {

@@ -198,7 +198,9 @@ impl Session {
     /// Plans a statement without parameters, and keeps the plan.
     async fn plan_cached(&mut self, text: &str) -> Result<Arc<Prepared>> {
         let prepared = Arc::new(self.plan_text(text.into()).await?);
-        self.keep_plan(text, &prepared);
+        if !prepared.has_inner_parameters() {
+            self.keep_plan(text, &prepared);
+        }
         Ok(prepared)
     }
 

@@ -20,7 +20,7 @@ use crate::catalog::temporary_ids::Claim;
 use crate::dml::{ConstraintModes, DeferredChecks};
 use crate::instance::Instance;
 use parking_lot::Mutex;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use syntax::Isolation;
 use txn::{SavepointId, Span, Transaction};
@@ -68,6 +68,8 @@ pub struct Active {
     pub(super) large_objects: Vec<Option<super::large_objects::OpenObject>>,
     /// If it has changed sagas.
     pub(super) sagas: Option<Box<crate::sagas::Aftermath>>,
+    /// The last ANALYZE of each table that it has made, truncated or rewritten. They are stored after the commit.
+    pub(super) analyses: BTreeMap<ObjectId, crate::statistics::Analysis>,
     /// A query or a change has named a temporary table: it cannot be prepared.
     pub(super) used_temporary: bool,
     /// From its first definition on.
@@ -128,6 +130,8 @@ pub struct SessionMark {
     pub locks: usize,
     /// Cursors that had been declared.
     pub cursors: u64,
+    /// Portals that had been made.
+    pub portals: u64,
     /// What LISTEN, UNLISTEN and NOTIFY had asked for.
     pub channel_requests: usize,
 }
@@ -162,6 +166,7 @@ impl Active {
             deferrable: false,
             large_objects: Vec::new(),
             sagas: None,
+            analyses: BTreeMap::new(),
             used_temporary: false,
             claim: None,
             first_catalog: None,

@@ -182,11 +182,10 @@ impl Session {
             }
             Statement::Declare {
                 name,
-                hold,
-                scroll,
+                options,
                 query,
             } => {
-                let declare = self.run_declare(name, *hold, *scroll, query, prepared, params);
+                let declare = self.run_declare(name, *options, query, prepared, params);
                 Box::pin(declare).await?
             }
             Statement::Fetch(fetch) => return Box::pin(self.run_fetch(fetch)).await,
@@ -274,6 +273,7 @@ impl Session {
             settings: self.shared.settings.lock().mark(),
             locks: self.shared.advisory.mark(),
             cursors: self.cursors_declared,
+            portals: self.portals.mark(),
             channel_requests: self.shared.channel_requests.mark(),
         };
         self.block("SAVEPOINT")?
@@ -288,6 +288,7 @@ impl Session {
         self.shared
             .with_settings(|current| current.undo_to(&mark.settings));
         self.shared.advisory.undo_to(mark.locks);
+        self.portals.undo_to(mark.portals);
         self.shared.channel_requests.undo_to(mark.channel_requests);
         self.cursors
             .retain(|_, cursor| cursor.is_older_than(mark.cursors));
@@ -555,6 +556,12 @@ impl Session {
         arguments: &[ast::Expr],
     ) -> Result<(Arc<Prepared>, Vec<Datum>)> {
         let prepared = self.current_statement(name).await?;
+        // Parse takes these, and they could execute each other without end.
+        if prepared.statement.executes_another() {
+            return Err(Error::unsupported(
+                "EXECUTE of a statement that executes another",
+            ));
+        }
         if arguments.len() != prepared.parameter_types.len() {
             return Err(Error::syntax(format!(
                 "wrong number of parameters for prepared statement \"{name}\""

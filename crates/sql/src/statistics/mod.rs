@@ -85,7 +85,7 @@ struct Entry {
     types: Vec<SqlType>,
     /// The table is known to have no stored statistics that fit.
     is_guess: bool,
-    /// They are of an ANALYZE in the transaction that makes the table, and so not stored.
+    /// They are of an ANALYZE in the transaction that makes the table, and so not stored before that commits.
     is_unstored: bool,
     read_micros: i64,
     /// Rows that this node has changed since the last analysis, and how many of them before `read_micros`.
@@ -96,6 +96,13 @@ struct Entry {
     rests_until_micros: i64,
     /// Of large indexes that have to be counted, by their ids, with the analysis that was the last then.
     index_sizes: FxHashMap<u16, (store::Analysed, sizes::Size)>,
+}
+
+/// What an analysis has found, with its table as it was then.
+pub(crate) struct Analysis {
+    table: Arc<Table>,
+    known: Arc<TableStatistics>,
+    row_bytes: u64,
 }
 
 impl TableStatistics {
@@ -279,18 +286,23 @@ impl Instance {
     }
 
     /// Gathers the statistics of a table as the view shows it. They stay, whatever becomes of the view's transaction.
-    pub(crate) async fn analyze(&self, table: &Arc<Table>, view: &ReadView) -> Result<()> {
+    /// Those of a table that is not committed yet are returned, for [`Instance::store_analysis`] after the commit.
+    pub(crate) async fn analyze(
+        &self,
+        table: &Arc<Table>,
+        view: &ReadView,
+    ) -> Result<Option<Analysis>> {
         let statistics = &self.runtime.statistics;
         let entry = statistics.entry(table);
         let before = entry.lock().changes;
         let sample = sample::whole(table, view, self).await?;
         let known = Arc::new(sample.statistics(sample.rows()));
-        let committed = self.committed(table.oid, table.data_id);
-        if let Some(committed) = &committed {
-            let at_micros = self.env.clock.wall_micros();
-            store::write(&self.coordinator, table, &known, sample.bytes(), at_micros).await?;
-            self.retrain(committed, &known).await?;
-        }
+        let analysis = Analysis {
+            table: Arc::clone(table),
+            known: Arc::clone(&known),
+            row_bytes: sample.bytes(),
+        };
+        let is_unstored = !self.store_analysis(&analysis).await?;
         let mut entry = entry.lock();
         let (read_micros, changes) = (
             self.env.clock.wall_micros(),
@@ -300,7 +312,7 @@ impl Instance {
             known: Some(known),
             types: types_of(table),
             is_guess: false,
-            is_unstored: committed.is_none(),
+            is_unstored,
             read_micros,
             changes,
             changes_seen: 0,
@@ -308,8 +320,24 @@ impl Instance {
             ..*entry
         };
         statistics.version.fetch_add(1, Relaxed);
+        Ok(is_unstored.then_some(analysis))
+    }
+
+    /// `false`: its table is not committed, and nothing is stored.
+    pub(crate) async fn store_analysis(&self, analysis: &Analysis) -> Result<bool> {
+        let Analysis {
+            table,
+            known,
+            row_bytes,
+        } = analysis;
+        let Some(committed) = self.committed(table.oid, table.data_id) else {
+            return Ok(false);
+        };
+        let at_micros = self.env.clock.wall_micros();
+        store::write(&self.coordinator, table, known, *row_bytes, at_micros).await?;
         self.runtime.columns().catalogs.forget_row_counts();
-        Ok(())
+        self.retrain(&committed, known).await?;
+        Ok(true)
     }
 
     /// Begins an analysis in the background, unless one is about to.
@@ -376,6 +404,8 @@ impl Instance {
         }
         let mut txn = self.coordinator.begin(Isolation::RepeatableRead, true);
         let at = txn.begin_statement(ReadScope::All).await?;
-        self.analyze(table, &ReadView::committed(shards, at)).await
+        self.analyze(table, &ReadView::committed(shards, at))
+            .await
+            .map(drop)
     }
 }

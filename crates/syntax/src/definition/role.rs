@@ -167,6 +167,13 @@ impl Parser<'_> {
                 "bypassrls" | "nobypassrls" => {
                     change.bypass_row_security = Some(word == "bypassrls")
                 }
+                "unencrypted" => {
+                    return Err(types::Error::new(
+                        types::SqlState::FEATURE_NOT_SUPPORTED,
+                        "UNENCRYPTED PASSWORD is no longer supported",
+                    )
+                    .hint("Remove UNENCRYPTED to store the password in encrypted form instead."));
+                }
                 // PostgreSQL ignores it, too.
                 "sysid" => drop(self.integer()?),
                 _ => {

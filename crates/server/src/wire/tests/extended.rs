@@ -487,3 +487,33 @@ async fn a_binary_array_of_a_domain_names_the_domain() {
     let header = "SELECT int8send(0) || int4send('slug'::regtype::oid::int)";
     assert_eq!(array, client.ask(&binary(header)).await);
 }
+
+#[tokio::test]
+async fn a_cursor_is_a_portal_and_may_be_binary() {
+    let node = Node::new().await;
+    let mut client = node.session().await;
+    client
+        .ask(&[query(
+            "DECLARE c BINARY CURSOR WITH HOLD FOR SELECT generate_series(1, 4) AS n",
+        )])
+        .await;
+    assert_eq!(
+        client.ask(&[query("FETCH c")]).await,
+        ["T n:23:1", "D [0, 0, 0, 1]", "C FETCH 1", "Z I"]
+    );
+    // Bind says the formats, whatever DECLARE did.
+    let fetch = [
+        parse("", "FETCH c"),
+        bind("", "", &[], 0),
+        execute("", 0),
+        sync(),
+    ];
+    assert_eq!(client.ask(&fetch).await[2], "D 2");
+    let rest = [execute("c", 1), execute("c", 0), close(b'P', "c"), sync()];
+    assert_eq!(
+        client.ask(&rest).await,
+        ["D 3", "s", "D 4", "C SELECT 1", "3", "Z I"]
+    );
+    let answers = client.ask(&[query("FETCH c")]).await;
+    assert!(answers[0].starts_with("E ERROR 34000"), "{answers:?}");
+}

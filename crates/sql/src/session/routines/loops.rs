@@ -299,8 +299,13 @@ impl<'s> Frame<'s> {
         let name = name
             .unwrap_or_else(|| format!("<unnamed portal {}>", self.session.cursors_declared + 1));
         let params = self.enter_statement(&planned, params);
+        let options = syntax::CursorOptions {
+            hold,
+            scroll: open.scroll,
+            binary: false,
+        };
         self.session
-            .run_declare(&name, hold, open.scroll, query, &prepared, &params)
+            .run_declare(&name, options, query, &prepared, &params)
             .await?;
         self.set(
             open.cursor,
