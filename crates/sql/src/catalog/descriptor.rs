@@ -38,7 +38,7 @@ pub const SUPERUSER: &str = "phantom";
 
 /// Built-in schemas; `public` is an ordinary row of each database.
 pub const PG_CATALOG_OID: ObjectId = 11;
-pub const INFORMATION_SCHEMA_OID: ObjectId = 13;
+pub const INFORMATION_SCHEMA_OID: ObjectId = 13_200;
 
 /// Tables keep their rows under the key prefix of this index; secondary indexes count up from it.
 pub const PRIMARY_INDEX_ID: u16 = 1;

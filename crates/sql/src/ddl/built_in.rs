@@ -4,6 +4,7 @@
 
 use super::DdlContext;
 use super::names::object_name;
+use crate::catalog::descriptor::ObjectId;
 use crate::catalog::row_types::row_type_of_catalog;
 use crate::functions::extensions::Available;
 use crate::query::aggregates::is_aggregate;
@@ -44,14 +45,24 @@ pub(super) fn is_routine(d: &DdlContext<'_>, wanted: &RoutineName, error: &Error
             || crate::pg_catalog::routines::is_built_in(&name)
             || is_aggregate(&name)
             || crate::query::missing::function(&name).is_some());
-    let is_of_extension = d.catalog.extensions(d.database).iter().any(|it| {
-        let path = &d.statement.settings.search_path;
-        d.catalog.reaches(it, path, schema.as_deref())
-            && Available::named(&it.name).is_ok_and(|it| it.has_member(&name))
-    });
+    let is_of_extension = extension_owner(d, wanted)?.is_some();
     // The signature of an extension's may have types that are not here, such as `internal`.
     Ok(
         is_of_extension && error.state != SqlState::INSUFFICIENT_PRIVILEGE
             || is_built_in && error.state == SqlState::UNDEFINED_FUNCTION,
     )
+}
+
+/// The owner of the installed extension that has a function of this name.
+pub(super) fn extension_owner(
+    d: &DdlContext<'_>,
+    wanted: &RoutineName,
+) -> Result<Option<ObjectId>> {
+    let (schema, name) = object_name(d, &wanted.name)?;
+    let path = &d.statement.settings.search_path;
+    let found = d.catalog.extensions(d.database).iter().find(|it| {
+        d.catalog.reaches(it, path, schema.as_deref())
+            && Available::named(&it.name).is_ok_and(|it| it.has_member(&name))
+    });
+    Ok(found.map(|it| it.owner))
 }

@@ -9,11 +9,11 @@ use super::indexes::{IndexView, indexes};
 use super::listing::Listing;
 use super::partitions::parent_constraint;
 use super::policies::PG_POLICY;
-use super::relations::{PG_CLASS, PG_CONSTRAINT, PG_NAMESPACE, PG_TYPE, database};
+use super::relations::{PG_CLASS, PG_CONSTRAINT, PG_NAMESPACE, PG_TYPE, database, schema_oid};
 use super::routines::{PG_PROC, PG_TRIGGER};
 use super::value::{character, int4, oid};
 use crate::catalog::Catalog;
-use crate::catalog::descriptor::{IndexKey, ObjectId, Table};
+use crate::catalog::descriptor::{INFORMATION_SCHEMA_OID, IndexKey, ObjectId, Table};
 use std::collections::BTreeSet;
 use types::Result;
 
@@ -67,6 +67,16 @@ pub(super) fn dependencies(ctx: &Listing<'_>, out: &mut RowBuilder) -> Result<()
     }
     if !ctx.has_rest() {
         return Ok(());
+    }
+    // As in PostgreSQL, the last built-in relations depend on their schemas. pgModeler takes the highest such id for the end of the system's objects.
+    for it in super::definitions::definitions() {
+        if it.oid > INFORMATION_SCHEMA_OID {
+            rows.on(
+                (PG_CLASS, it.oid),
+                (PG_NAMESPACE, schema_oid(it.schema)),
+                'n',
+            )?;
+        }
     }
     for publication in catalog.publications(database) {
         for member in &publication.members {

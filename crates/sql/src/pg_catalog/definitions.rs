@@ -125,13 +125,30 @@ impl RowBuilder {
     pub fn push(&mut self, values: &[(&str, Datum)]) -> Result<()> {
         let mut row = self.blank.clone();
         for (name, value) in values {
-            let place = self.definition.places.get(name).ok_or_else(|| {
-                Error::internal(format!("{} has no column {name}", self.definition.name))
-            })?;
-            row[*place] = value.clone();
+            row[self.place(name)?] = value.clone();
         }
         self.rows.push(row);
         Ok(())
+    }
+
+    /// Takes the columns of this relation from the rows of a wider one in the same schema.
+    pub fn projection_of(&self, wider: &str, rows: &[Row]) -> Result<Vec<Row>> {
+        let wider = RowBuilder::new(self.definition.schema, wider)?;
+        let places = self
+            .definition
+            .columns
+            .iter()
+            .map(|it| wider.place(it.name));
+        let places = places.collect::<Result<Vec<_>>>()?;
+        let narrow = |row: &Row| places.iter().map(|at| row[*at].clone()).collect();
+        Ok(rows.iter().map(narrow).collect())
+    }
+
+    fn place(&self, name: &str) -> Result<usize> {
+        let place = self.definition.places.get(name).copied();
+        place.ok_or_else(|| {
+            Error::internal(format!("{} has no column {name}", self.definition.name))
+        })
     }
 }
 
@@ -198,7 +215,7 @@ macro_rules! fixed_tables {
 pub type RowsFunction = fn(&StatementContext) -> Result<Vec<Row>>;
 
 fixed_tables! {
-    pg_am pg_cast pg_language pg_opclass pg_operator pg_opfamily pg_proc pg_range pg_tablespace
+    pg_aggregate pg_am pg_cast pg_language pg_opclass pg_operator pg_opfamily pg_proc pg_range pg_tablespace
 }
 
 fn no_rows(_: &StatementContext) -> Result<Vec<Row>> {
@@ -240,6 +257,7 @@ mod tests {
     fn every_line_and_row_is_readable() {
         assert_eq!(definitions().len(), COLUMNS.lines().count());
         for (name, text) in [
+            ("pg_aggregate", include_str!("data/pg_aggregate.tsv")),
             ("pg_am", include_str!("data/pg_am.tsv")),
             ("pg_cast", include_str!("data/pg_cast.tsv")),
             ("pg_language", include_str!("data/pg_language.tsv")),

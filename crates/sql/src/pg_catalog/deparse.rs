@@ -22,10 +22,13 @@ fn names(table: &Table, positions: &[usize]) -> String {
 /// A DEFAULT for [`super::with_types`] to show: sequences by their kept names, string constants with their type.
 pub fn default_text(catalog: &Catalog, text: &str, sql_type: &SqlType) -> String {
     match crate::ddl::parse_expression(text) {
+        Ok(ref expression)
+            if let Expr::Value(value) = crate::query::binder::unnested(expression)
+                && let Some(text) = string_value(&value.value) =>
+        {
+            expression_text::shown_constant(text, &expression_text::read_as(sql_type))
+        }
         Ok(Expr::Value(value)) => match &value.value {
-            string if let Some(text) = string_value(string) => {
-                expression_text::shown_constant(text, &expression_text::read_as(sql_type))
-            }
             Value::Boolean(flag) => flag.to_string(),
             Value::Number(digits, _) if digits.parse::<i64>().is_err() => {
                 expression_text::shown(text, None)

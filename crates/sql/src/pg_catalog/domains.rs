@@ -3,15 +3,14 @@
 use super::definitions::RowBuilder;
 use super::expression_text::shown_of_domain;
 use super::information_schema::type_facts;
-use super::relations::{database, schema_name};
+use super::relations::database;
+use super::usage::{self, CONSTRAINT, Values};
 use super::value::{bool, character, int4, oid, optional_text, text};
 use super::{deparse, with_types};
 use crate::catalog::descriptor::{Column, NamedType};
 use crate::catalog::domains::Domain;
 use crate::context::StatementContext;
 use types::{Datum, Result, Row};
-
-type Values = Vec<(&'static str, Datum)>;
 
 fn all(ctx: &StatementContext) -> impl Iterator<Item = (&NamedType, &Domain)> {
     let types = ctx.catalog.named_types(database(ctx));
@@ -91,19 +90,8 @@ pub fn check_definition(ctx: &StatementContext, oid: u32, pretty: bool) -> Optio
     Some(format!("CHECK ({condition}){validity}"))
 }
 
-/// Database, schema and name of an object, as these columns.
-fn identity(ctx: &StatementContext, columns: [&'static str; 3], schema: u32, name: &str) -> Values {
-    let values = [
-        text(&ctx.settings.database),
-        text(&schema_name(&ctx.catalog, schema)),
-        text(name),
-    ];
-    columns.into_iter().zip(values).collect()
-}
-
 const DOMAIN: [&str; 3] = ["domain_catalog", "domain_schema", "domain_name"];
 const UDT: [&str; 3] = ["udt_catalog", "udt_schema", "udt_name"];
-const CONSTRAINT: [&str; 3] = ["constraint_catalog", "constraint_schema", "constraint_name"];
 
 /// What `information_schema.columns` says of a column's domain.
 pub(super) fn column_facts(ctx: &StatementContext, column: &Column) -> Values {
@@ -112,9 +100,9 @@ pub(super) fn column_facts(ctx: &StatementContext, column: &Column) -> Values {
         .and_then(|used| Some((ctx.catalog.named_type(used.oid)?, used.array)));
     match found {
         None => Vec::new(),
-        Some((named, true)) => identity(ctx, UDT, named.schema, &named.array_name()),
+        Some((named, true)) => usage::named(ctx, UDT, named.schema, &named.array_name()),
         Some((named, false)) => {
-            let mut facts = identity(ctx, DOMAIN, named.schema, &named.name);
+            let mut facts = usage::named(ctx, DOMAIN, named.schema, &named.name);
             if named.domain.as_ref().is_some_and(|domain| domain.not_null) {
                 facts.push(("is_nullable", text("NO")));
             }
@@ -126,9 +114,10 @@ pub(super) fn column_facts(ctx: &StatementContext, column: &Column) -> Values {
 pub fn domains(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("information_schema", "domains")?;
     for (named, domain) in all(ctx) {
-        let mut row = identity(ctx, DOMAIN, named.schema, &named.name);
+        let mut row = usage::named(ctx, DOMAIN, named.schema, &named.name);
         row.extend(type_facts(ctx, &named.sql_type));
         row.push(("udt_catalog", text(&ctx.settings.database)));
+        row.push(("dtd_identifier", text("1")));
         row.push(("domain_default", default(ctx, named, domain)));
         out.push(&row)?;
     }
@@ -139,8 +128,8 @@ pub fn domain_constraints(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("information_schema", "domain_constraints")?;
     for (named, domain) in all(ctx) {
         for check in &domain.checks {
-            let mut row = identity(ctx, DOMAIN, named.schema, &named.name);
-            row.extend(identity(ctx, CONSTRAINT, named.schema, &check.name));
+            let mut row = usage::named(ctx, DOMAIN, named.schema, &named.name);
+            row.extend(usage::named(ctx, CONSTRAINT, named.schema, &check.name));
             row.extend([
                 ("is_deferrable", text("NO")),
                 ("initially_deferred", text("NO")),
@@ -149,6 +138,22 @@ pub fn domain_constraints(ctx: &StatementContext) -> Result<Vec<Row>> {
         }
     }
     Ok(out.rows)
+}
+
+/// Their rows in `check_constraints`.
+pub(super) fn check_clauses(ctx: &StatementContext, out: &mut RowBuilder) -> Result<()> {
+    for (named, domain) in all(ctx) {
+        for check in &domain.checks {
+            let clause = shown_of_domain(&check.expression, &named.sql_type, false);
+            let mut row = usage::named(ctx, CONSTRAINT, named.schema, &check.name);
+            row.push((
+                "check_clause",
+                text(&with_types(ctx, &format!("({clause})"))),
+            ));
+            out.push(&row)?;
+        }
+    }
+    Ok(())
 }
 
 pub fn attributes(ctx: &StatementContext) -> Result<Vec<Row>> {
@@ -160,19 +165,27 @@ pub fn attributes(ctx: &StatementContext) -> Result<Vec<Row>> {
             .zip(1..)
             .filter(|(own, _)| !own.dropped)
         {
-            let mut row = identity(ctx, UDT, named.schema, &named.name);
+            let mut row = usage::named(ctx, UDT, named.schema, &named.name);
             row.extend([
                 ("attribute_name", text(&column.name)),
                 ("ordinal_position", int4(number)),
                 ("is_nullable", text("YES")),
+                ("dtd_identifier", text(&number.to_string())),
+                ("is_derived_reference_attribute", text("NO")),
             ]);
-            for (name, value) in type_facts(ctx, &column.sql_type) {
-                row.push(match name {
-                    "udt_schema" => ("attribute_udt_schema", value),
-                    "udt_name" => ("attribute_udt_name", value),
-                    _ => (name, value),
-                });
-            }
+            let facts = type_facts(ctx, &column.sql_type).into_iter();
+            row.extend(facts.filter(|(name, _)| !UDT.contains(name)));
+            let columns = [
+                "data_type",
+                "attribute_udt_catalog",
+                "attribute_udt_schema",
+                "attribute_udt_name",
+            ];
+            row.extend(
+                columns
+                    .into_iter()
+                    .zip(super::type_usage::described(ctx, column.type_oid())),
+            );
             out.push(&row)?;
         }
     }

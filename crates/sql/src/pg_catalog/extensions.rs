@@ -184,6 +184,9 @@ pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Resu
             ("deptype", character(kind)),
         ])
     };
+    for (own, it) in super::extension_functions::installed(&ctx.catalog, database(ctx)) {
+        add((PG_PROC, it.oid), (PG_EXTENSION, own.oid), 'e')?;
+    }
     for own in ctx.catalog.extensions(database(ctx)) {
         add((PG_EXTENSION, own.oid), (PG_NAMESPACE, own.schema), 'n')?;
         let required = Available::named(&own.name)?.required();

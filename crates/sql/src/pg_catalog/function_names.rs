@@ -8,14 +8,21 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 use types::SqlType;
 
+#[derive(Clone)]
 struct Function {
     oid: u32,
     name: &'static str,
     arguments: Vec<u32>,
+    is_variadic: bool,
+    result: u32,
+    returns_set: bool,
 }
 
 /// Places in a line of the file.
 const NAME: usize = 1;
+const VARIADIC_TYPE: usize = 7;
+const RETURNS_SET: usize = 13;
+const RESULT_TYPE: usize = 18;
 const ARGUMENT_TYPES: usize = 19;
 
 static FUNCTIONS: LazyLock<Vec<Function>> = LazyLock::new(|| {
@@ -28,39 +35,31 @@ static FUNCTIONS: LazyLock<Vec<Function>> = LazyLock::new(|| {
                 oid: fields.first()?.parse().ok()?,
                 name: fields.get(NAME)?,
                 arguments: types.filter_map(|oid| oid.parse().ok()).collect(),
+                is_variadic: fields[VARIADIC_TYPE] != "0",
+                result: fields[RESULT_TYPE].parse().ok()?,
+                returns_set: fields[RETURNS_SET] == "t",
             })
         })
         .chain(super::routines::built_in().map(|it| Function {
             oid: it.oid,
             name: &it.name,
             arguments: it.input_types(),
+            is_variadic: false,
+            result: it.returns,
+            returns_set: it.returns_set,
         }))
         .collect()
 });
 
-/// Types that only functions of the system have, and no value.
-const PSEUDO: &[(u32, &str)] = &[
-    (2281, "internal"),
-    (ANY, "\"any\""),
-    (pseudo::ANY_ELEMENT, "anyelement"),
-    (pseudo::ANY_ARRAY, "anyarray"),
-];
-
 fn type_oid(name: &str) -> Option<u32> {
-    let pseudo = PSEUDO.iter().find(|(_, known)| *known == name);
-    pseudo.map(|(oid, _)| *oid).or_else(|| {
-        crate::query::type_names::built_in(name)
-            .ok()
-            .map(|known| known.oid())
-    })
+    super::type_names::type_oid(name)
+        .or_else(|| Some(crate::query::type_names::built_in(name).ok()?.oid()))
 }
 
 fn type_name(oid: u32) -> String {
-    let pseudo = PSEUDO.iter().find(|(known, _)| *known == oid);
-    match pseudo {
-        Some((_, name)) => (*name).to_string(),
-        None => SqlType::from_oid(oid).map_or_else(|| oid.to_string(), |known| known.name()),
-    }
+    (SqlType::from_oid(oid).map(|known| known.bare_name()))
+        .or_else(|| super::type_names::shown(oid))
+        .unwrap_or_else(|| oid.to_string())
 }
 
 /// The name and the types in `name` or `name(type, …)`.
@@ -96,7 +95,17 @@ pub(super) struct Unlisted {
 
 /// They are numbered from an id that PostgreSQL leaves free.
 pub(super) static UNLISTED: LazyLock<Vec<Unlisted>> = LazyLock::new(|| {
-    let registry = Registry::built_in();
+    unlisted(Registry::built_in(), 7000, |name| {
+        FUNCTIONS.iter().all(|it| it.name != name)
+    })
+});
+
+/// Numbers the functions of a registry whose names are wanted.
+pub(super) fn unlisted(
+    registry: &'static Registry,
+    first_oid: u32,
+    is_wanted: impl Fn(&str) -> bool,
+) -> Vec<Unlisted> {
     let all = registry.names().flat_map(|name| registry.overloads(name));
     let mut first_columns = BTreeMap::new();
     let named = all.filter_map(|function| {
@@ -111,8 +120,8 @@ pub(super) static UNLISTED: LazyLock<Vec<Unlisted>> = LazyLock::new(|| {
             _ => Some((function.name, function, false)),
         }
     });
-    let named = named.filter(|(name, ..)| FUNCTIONS.iter().all(|it| it.name != *name));
-    let numbered = (7000..).zip(named);
+    let named = named.filter(|(name, ..)| is_wanted(name));
+    let numbered = (first_oid..).zip(named);
     Vec::from_iter(
         numbered.map(|(oid, (name, function, returns_set))| Unlisted {
             oid,
@@ -121,7 +130,7 @@ pub(super) static UNLISTED: LazyLock<Vec<Unlisted>> = LazyLock::new(|| {
             returns_set,
         }),
     )
-});
+}
 
 /// The pseudo-type `"any"`.
 const ANY: u32 = 2276;
@@ -191,21 +200,31 @@ fn built_in_as_written(text: &str) -> Option<u32> {
     oid_of(text).or_else(unlisted).or_else(listed)
 }
 
-/// The same as [`oid_of`] for a user's routine.
+/// The same as [`oid_of`] for a user's routine, or a function of an installed extension.
 pub fn routine_of(text: &str, catalog: &Catalog, settings: &ExprSettings) -> Option<u32> {
     let (wanted, path) = (syntax::routine_name(text).ok()?, &settings.search_path);
     let database = catalog.database_by_name(&settings.database)?.oid;
     let mut parts = crate::query::names::object_name(&wanted.name);
     let name = parts.pop()?;
-    let mut found = catalog.resolve_routines(database, path, parts.pop().as_deref(), &name);
+    let schema = parts.pop();
+    let routines = catalog.resolve_routines(database, path, schema.as_deref(), &name);
+    let mut found = Vec::from_iter(routines.iter().map(|it| (it.oid, it.input_types())));
+    for (extension, it) in super::extension_functions::installed(catalog, database) {
+        if it.name == name && catalog.reaches(extension, path, schema.as_deref()) {
+            let types = it.argument_types();
+            if found.iter().all(|(_, own)| *own != types) {
+                found.push((it.oid, types));
+            }
+        }
+    }
     if let Some(parameters) = wanted.parameters {
         let types: Vec<u32> = parameters
             .iter()
             .map(|it| catalog.declared_oid(database, path, &it.declared).ok())
             .collect::<Option<_>>()?;
-        found.retain(|it| it.input_types() == types);
+        found.retain(|(_, own)| *own == types);
     }
-    Some(found.pop().filter(|_| found.is_empty())?.oid)
+    Some(found.pop().filter(|_| found.is_empty())?.0)
 }
 
 pub fn name_of(oid: u32) -> Option<&'static str> {
@@ -276,31 +295,49 @@ pub(super) fn of_extension_type(sql_type: &SqlType) -> [u32; 4] {
     })
 }
 
+fn by_oid(oid: u32) -> Option<Function> {
+    let listed = FUNCTIONS.iter().find(|it| it.oid == oid).cloned();
+    listed.or_else(|| {
+        let found = UNLISTED
+            .iter()
+            .chain(super::extension_functions::all())
+            .find(|it| it.oid == oid)?;
+        Some(Function {
+            oid,
+            name: found.name,
+            arguments: found.argument_types(),
+            is_variadic: found.function.variadic,
+            result: found.result_type(),
+            returns_set: found.returns_set,
+        })
+    })
+}
+
 /// What `pg_get_function_arguments` and `pg_get_function_result` say of one.
-pub fn declaration_of(oid: u32) -> Option<(String, String)> {
-    let found = UNLISTED.iter().find(|it| it.oid == oid)?;
-    let mut types = Vec::from_iter(found.argument_types().into_iter().map(type_name));
-    if let Some(last) = types.last_mut().filter(|_| found.function.variadic) {
+pub fn declaration_of(
+    oid: u32,
+    catalog: &Catalog,
+    settings: &ExprSettings,
+) -> Option<(String, String)> {
+    let type_name = |oid| {
+        catalog
+            .listed_type_name(settings, oid)
+            .unwrap_or_else(|| type_name(oid))
+    };
+    let found = by_oid(oid)?;
+    let mut types = Vec::from_iter(found.arguments.into_iter().map(type_name));
+    if let Some(last) = types.last_mut().filter(|_| found.is_variadic) {
         last.insert_str(0, "VARIADIC ");
     }
     let set = if found.returns_set { "SETOF " } else { "" };
-    Some((
-        types.join(", "),
-        set.to_owned() + &type_name(found.result_type()),
-    ))
+    Some((types.join(", "), set.to_owned() + &type_name(found.result)))
 }
 
 /// The name with the types of the arguments.
 pub fn signature_of(oid: u32) -> Option<String> {
-    let (name, types) = match FUNCTIONS.iter().find(|function| function.oid == oid) {
-        Some(listed) => (listed.name, listed.arguments.clone()),
-        None => {
-            let unlisted = UNLISTED.iter().find(|it| it.oid == oid)?;
-            (unlisted.name, unlisted.argument_types())
-        }
-    };
-    let types: Vec<String> = types.into_iter().map(type_name).collect();
-    Some(format!("{name}({})", types.join(",")))
+    let found = by_oid(oid)?;
+    let types = Vec::from_iter(found.arguments.into_iter().map(type_name));
+    Some(format!("{}({})", found.name, types.join(",")))
 }
 
 #[cfg(test)]

@@ -163,6 +163,12 @@ impl Listing<'_> {
             .catalog
             .objects()
             .filter(|it| it.kind == kind && it.database == database)
+            // The standard knows no materialized views.
+            .filter(|it| {
+                ctx.catalog
+                    .table(it.oid)
+                    .is_none_or(|it| it.materialized.is_none())
+            })
         {
             let schema = schema_name(&ctx.catalog, object.schema.unwrap_or(0));
             add(

@@ -191,7 +191,10 @@ pub(crate) fn type_facts(ctx: &StatementContext, sql_type: &SqlType) -> Vec<(&'s
     facts
 }
 
-fn collation_facts(ctx: &StatementContext, oid: Option<u32>) -> Vec<(&'static str, Datum)> {
+pub(super) fn collation_facts(
+    ctx: &StatementContext,
+    oid: Option<u32>,
+) -> Vec<(&'static str, Datum)> {
     let database = super::relations::database(ctx);
     let Some(own) = oid.and_then(|oid| ctx.catalog.collation(database, oid)) else {
         return Vec::new();
@@ -326,6 +329,8 @@ struct Constraint<'a> {
     /// If it is DEFERRABLE: whether it is INITIALLY DEFERRED.
     deferral: Option<bool>,
     not_enforced: bool,
+    /// Of UNIQUE only.
+    nulls_distinct: Option<bool>,
 }
 
 fn constraints(table: &Table) -> Vec<Constraint<'_>> {
@@ -356,6 +361,10 @@ fn constraints(table: &Table) -> Vec<Constraint<'_>> {
             key: None,
             deferral: index.index.and_then(|it| it.deferral()),
             not_enforced: false,
+            nulls_distinct: index
+                .index
+                .filter(|_| !index.primary)
+                .map(|it| !it.nulls_not_distinct),
         });
     }
     for key in &table.foreign_keys {
@@ -366,6 +375,7 @@ fn constraints(table: &Table) -> Vec<Constraint<'_>> {
             key: Some(key),
             deferral: key.deferrable.then_some(key.initially_deferred),
             not_enforced: key.not_enforced,
+            nulls_distinct: None,
         });
     }
     for check in &table.checks {
@@ -376,6 +386,7 @@ fn constraints(table: &Table) -> Vec<Constraint<'_>> {
             key: None,
             deferral: None,
             not_enforced: check.not_enforced,
+            nulls_distinct: None,
         });
     }
     out
@@ -400,6 +411,10 @@ pub fn table_constraints(ctx: &Listing<'_>) -> Result<Vec<Row>> {
                     yes_no(constraint.deferral == Some(true)),
                 ),
                 ("enforced", yes_no(!constraint.not_enforced)),
+                (
+                    "nulls_distinct",
+                    constraint.nulls_distinct.map_or(Datum::Null, yes_no),
+                ),
             ])?;
         }
     }
@@ -413,7 +428,7 @@ pub fn key_column_usage(ctx: &Listing<'_>) -> Result<Vec<Row>> {
         for constraint in constraints(table) {
             for (at, position) in constraint.columns.iter().enumerate() {
                 let within = match constraint.key {
-                    Some(_) => int4(at + 1),
+                    Some(key) => int4(place_in_unique_key(ctx, key, at).unwrap_or(at) + 1),
                     None => Datum::Null,
                 };
                 out.push(&[
@@ -431,6 +446,17 @@ pub fn key_column_usage(ctx: &Listing<'_>) -> Result<Vec<Row>> {
         }
     }
     Ok(out.rows)
+}
+
+/// A foreign key may name the columns of the key that it refers to in another order.
+fn place_in_unique_key(ctx: &StatementContext, key: &ForeignKey, at: usize) -> Option<usize> {
+    let (parent, index) = (
+        ctx.catalog.table(key.referenced_table)?,
+        referenced_index(&ctx.catalog, key),
+    );
+    let index = indexes(parent).into_iter().find(|it| it.oid == index)?;
+    let wanted = *key.referenced_columns.get(at)?;
+    (index.columns.iter()).position(|it| matches!(it.key, IndexKey::Column(own) if own == wanted))
 }
 
 /// The columns a constraint is about: of a foreign key, the referenced ones.
@@ -484,7 +510,10 @@ pub fn constraint_column_usage(ctx: &Listing<'_>) -> Result<Vec<Row>> {
 pub fn constraint_table_usage(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "constraint_table_usage")?;
     for table in shown_tables(&Listing::all(ctx)) {
-        for constraint in constraints(table) {
+        for constraint in constraints(table)
+            .into_iter()
+            .filter(|it| it.kind != "CHECK")
+        {
             let Some((used, _)) = used_columns(ctx, table, &constraint) else {
                 continue;
             };
@@ -551,6 +580,7 @@ pub fn referential_constraints(ctx: &Listing<'_>) -> Result<Vec<Row>> {
 
 pub fn check_constraints(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "check_constraints")?;
+    super::domains::check_clauses(ctx, &mut out)?;
     for table in shown_tables(&Listing::all(ctx)) {
         let schema = text(&schema_name(&ctx.catalog, table.schema));
         for check in &table.checks {

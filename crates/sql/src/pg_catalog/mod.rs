@@ -11,6 +11,7 @@ pub mod deparse;
 mod dependencies;
 pub mod domains;
 pub mod expression_text;
+pub(crate) mod extension_functions;
 pub mod extension_names;
 pub mod extensions;
 pub(crate) mod function_names;
@@ -38,12 +39,14 @@ mod session;
 mod shard_views;
 mod shared_dependencies;
 pub mod type_names;
+mod type_usage;
 mod usage;
 mod user_types;
 pub mod value;
 
 use crate::context::StatementContext;
 use crate::streams::views as streams;
+use information_schema::SCHEMA;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use types::{Result, Row, SqlType};
@@ -180,57 +183,21 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
     ),
     ("pg_catalog", "pg_policy", policies::pg_policy),
     ("pg_catalog", "pg_policies", policies::pg_policies),
-    ("information_schema", "enabled_roles", roles::enabled_roles),
+    (SCHEMA, "enabled_roles", roles::enabled_roles),
+    (SCHEMA, "applicable_roles", roles::applicable_roles),
     (
-        "information_schema",
-        "applicable_roles",
-        roles::applicable_roles,
-    ),
-    (
-        "information_schema",
+        SCHEMA,
         "administrable_role_authorizations",
         roles::administrable_role_authorizations,
     ),
-    (
-        "information_schema",
-        "table_privileges",
-        grants::tables::<true>,
-    ),
-    (
-        "information_schema",
-        "role_table_grants",
-        grants::tables::<false>,
-    ),
-    (
-        "information_schema",
-        "column_privileges",
-        grants::columns::<true>,
-    ),
-    (
-        "information_schema",
-        "role_column_grants",
-        grants::columns::<false>,
-    ),
-    (
-        "information_schema",
-        "usage_privileges",
-        grants::usage::<true>,
-    ),
-    (
-        "information_schema",
-        "role_usage_grants",
-        grants::usage::<false>,
-    ),
-    (
-        "information_schema",
-        "routine_privileges",
-        grants::routines::<true>,
-    ),
-    (
-        "information_schema",
-        "role_routine_grants",
-        grants::routines::<false>,
-    ),
+    (SCHEMA, "table_privileges", grants::tables::<true>),
+    (SCHEMA, "role_table_grants", grants::tables::<false>),
+    (SCHEMA, "column_privileges", grants::columns::<true>),
+    (SCHEMA, "role_column_grants", grants::columns::<false>),
+    (SCHEMA, "usage_privileges", grants::usage::<true>),
+    (SCHEMA, "role_usage_grants", grants::usage::<false>),
+    (SCHEMA, "routine_privileges", grants::routines::<true>),
+    (SCHEMA, "role_routine_grants", grants::routines::<false>),
     ("pg_catalog", "pg_shdescription", server::pg_shdescription),
     ("pg_catalog", "pg_collation", collations::pg_collation),
     ("pg_catalog", "pg_operator", lesser::pg_operator),
@@ -311,46 +278,47 @@ const COMPUTED: &[(&str, &str, definitions::RowsFunction)] = &[
     ),
     ("pg_catalog", "pg_timezone_names", server::pg_timezone_names),
     (
-        "information_schema",
+        SCHEMA,
         "information_schema_catalog_name",
         information_schema::catalog_name_rows,
     ),
+    (SCHEMA, "schemata", information_schema::schemata),
     (
-        "information_schema",
-        "schemata",
-        information_schema::schemata,
-    ),
-    (
-        "information_schema",
+        SCHEMA,
         "constraint_table_usage",
         information_schema::constraint_table_usage,
     ),
     (
-        "information_schema",
+        SCHEMA,
         "check_constraints",
         information_schema::check_constraints,
     ),
-    ("information_schema", "domains", domains::domains),
+    (SCHEMA, "domains", domains::domains),
+    (SCHEMA, "domain_constraints", domains::domain_constraints),
+    (SCHEMA, "attributes", domains::attributes),
+    (SCHEMA, "view_table_usage", usage::view_tables),
+    (SCHEMA, "view_column_usage", usage::view_columns),
+    (SCHEMA, "triggered_update_columns", usage::trigger_columns),
+    (SCHEMA, "column_column_usage", usage::generated_columns),
+    (SCHEMA, "view_routine_usage", usage::view_routines),
     (
-        "information_schema",
-        "domain_constraints",
-        domains::domain_constraints,
+        SCHEMA,
+        "check_constraint_routine_usage",
+        usage::check_routines,
     ),
-    ("information_schema", "attributes", domains::attributes),
-    ("information_schema", "view_table_usage", usage::view_tables),
+    (SCHEMA, "routine_routine_usage", usage::routine_routines),
+    (SCHEMA, "routine_table_usage", usage::routine_tables),
+    (SCHEMA, "routine_sequence_usage", usage::routine_sequences),
+    (SCHEMA, "element_types", type_usage::element_types),
+    (SCHEMA, "user_defined_types", type_usage::user_defined_types),
+    (SCHEMA, "column_udt_usage", type_usage::column_types),
+    (SCHEMA, "column_domain_usage", type_usage::column_domains),
+    (SCHEMA, "domain_udt_usage", type_usage::domain_types),
+    (SCHEMA, "collations", collations::collations),
     (
-        "information_schema",
-        "view_column_usage",
-        usage::view_columns,
+        SCHEMA,
+        "collation_character_set_applicability",
+        collations::applicability,
     ),
-    (
-        "information_schema",
-        "triggered_update_columns",
-        usage::trigger_columns,
-    ),
-    (
-        "information_schema",
-        "column_column_usage",
-        usage::generated_columns,
-    ),
+    (SCHEMA, "character_sets", collations::character_sets),
 ];

@@ -18,11 +18,13 @@ fn invalid() -> Error {
     Error::new(SqlState::INVALID_NAME, "invalid name syntax")
 }
 
-fn split(text: &str) -> Result<Vec<String>> {
+/// All parts of such a name. Blanks may stand around each.
+pub fn split(text: &str) -> Result<Vec<String>> {
     let mut parts = Vec::new();
-    let mut chars = text.trim().chars().peekable();
+    let mut chars = text.chars().peekable();
     loop {
         let mut part = String::new();
+        while chars.next_if(char::is_ascii_whitespace).is_some() {}
         if chars.peek() == Some(&'"') {
             chars.next();
             loop {
@@ -37,10 +39,7 @@ fn split(text: &str) -> Result<Vec<String>> {
                 }
             }
         } else {
-            while let Some(c) = chars.next_if(|c| *c != '.') {
-                if c.is_whitespace() || c == '"' {
-                    return Err(invalid());
-                }
+            while let Some(c) = chars.next_if(|c| *c != '.' && !c.is_ascii_whitespace()) {
                 part.push(c.to_ascii_lowercase());
             }
         }
@@ -48,7 +47,7 @@ fn split(text: &str) -> Result<Vec<String>> {
             return Err(invalid());
         }
         parts.push(types::text::fit_name(&part).to_owned());
-        match chars.next() {
+        match chars.find(|c| !c.is_ascii_whitespace()) {
             None => return Ok(parts),
             Some('.') => {}
             Some(_) => return Err(invalid()),

@@ -3,9 +3,11 @@
 use super::definitions::{self, RowBuilder};
 use super::listing::Listing;
 use super::relations::database;
+use super::type_usage::described;
+use super::usage::{SPECIFIC, Values, named};
 use super::value::*;
-use super::{function_names, routine_text};
-use crate::catalog::descriptor::PG_CATALOG_OID;
+use super::{extension_functions, function_names, routine_text};
+use crate::catalog::descriptor::{IndexKey, PG_CATALOG_OID};
 use crate::catalog::routines::{Enabled, Routine, pseudo};
 use crate::catalog::store::BOOTSTRAP_ROLE_OID;
 use crate::context::StatementContext;
@@ -17,6 +19,7 @@ use types::{Datum, Result, Row, SqlType};
 
 pub const PG_PROC: u32 = 1255;
 pub const PG_TRIGGER: u32 = 2620;
+const LANGUAGE_C: u32 = 13;
 const PG_TYPE: u32 = 1247;
 
 fn list(is_shown: bool, element: SqlType, values: impl Iterator<Item = Datum>) -> Datum {
@@ -46,6 +49,16 @@ pub fn pg_proc(ctx: &Listing<'_>) -> Result<Vec<Row>> {
         static UNLISTED: LazyLock<Result<Vec<Row>>> = LazyLock::new(unlisted_rows);
         out.rows = definitions::pg_proc(ctx)?;
         out.rows.extend(UNLISTED.clone()?);
+        for (extension, it) in extension_functions::installed(&ctx.catalog, database(ctx)) {
+            let mut values = unlisted_values(it);
+            values.extend([
+                ("pronamespace", oid(extension.schema)),
+                ("proowner", oid(extension.owner)),
+                ("prolang", oid(LANGUAGE_C)),
+                ("probin", text(&extension_functions::library(extension))),
+            ]);
+            out.push(&values)?;
+        }
     }
     let built_in: Vec<&Arc<Routine>> = built_in().filter(|_| ctx.has_rest()).collect();
     for it in built_in.into_iter().chain(ctx.routines()) {
@@ -150,33 +163,37 @@ pub fn pg_proc(ctx: &Listing<'_>) -> Result<Vec<Row>> {
 fn unlisted_rows() -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_proc")?;
     for it in (function_names::UNLISTED.iter()).filter(|it| !it.name.contains(' ')) {
-        let types = it.argument_types();
-        let rows = if it.returns_set {
-            routine_text::DEFAULT_ROWS
-        } else {
-            0.0
-        };
-        out.push(&[
-            ("oid", oid(it.oid)),
-            ("proname", text(it.name)),
-            ("pronamespace", oid(PG_CATALOG_OID)),
-            ("proowner", oid(BOOTSTRAP_ROLE_OID)),
-            ("prolang", oid(12)),
-            ("procost", Datum::Float4(1.0)),
-            ("prorows", Datum::Float4(rows)),
-            ("provariadic", oid(it.variadic_type())),
-            ("prokind", text("f")),
-            ("proisstrict", bool(it.function.strict)),
-            ("proretset", bool(it.returns_set)),
-            ("provolatile", volatility(it.function.volatility)),
-            ("proparallel", character('s')),
-            ("pronargs", int2(types.len())),
-            ("prorettype", oid(it.result_type())),
-            ("proargtypes", oid_vector(types)),
-            ("prosrc", text(it.name)),
-        ])?;
+        out.push(&unlisted_values(it))?;
     }
     Ok(out.rows)
+}
+
+fn unlisted_values(it: &function_names::Unlisted) -> Values {
+    let types = it.argument_types();
+    let rows = if it.returns_set {
+        routine_text::DEFAULT_ROWS
+    } else {
+        0.0
+    };
+    vec![
+        ("oid", oid(it.oid)),
+        ("proname", text(it.name)),
+        ("pronamespace", oid(PG_CATALOG_OID)),
+        ("proowner", oid(BOOTSTRAP_ROLE_OID)),
+        ("prolang", oid(12)),
+        ("procost", Datum::Float4(1.0)),
+        ("prorows", Datum::Float4(rows)),
+        ("provariadic", oid(it.variadic_type())),
+        ("prokind", text("f")),
+        ("proisstrict", bool(it.function.strict)),
+        ("proretset", bool(it.returns_set)),
+        ("provolatile", volatility(it.function.volatility)),
+        ("proparallel", character('s')),
+        ("pronargs", int2(types.len())),
+        ("prorettype", oid(it.result_type())),
+        ("proargtypes", oid_vector(types)),
+        ("prosrc", text(it.name)),
+    ]
 }
 
 fn volatility(of: Volatility) -> Datum {
@@ -200,6 +217,7 @@ fn mode_names(mode: Mode) -> (char, &'static str) {
 
 pub fn pg_aggregate(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_aggregate")?;
+    out.rows = definitions::pg_aggregate(ctx)?;
     let function = |name: &str| {
         kept_id(name.trim_matches('"')).or_else(|| function_names::built_in(name.trim_matches('"')))
     };
@@ -328,6 +346,16 @@ pub(super) fn add_dependencies(ctx: &Listing<'_>, out: &mut RowBuilder) -> Resul
                     .map(|text| (super::relations::PG_ATTRDEF, own, text)),
             );
         }
+        for index in &table.indexes {
+            let keys = index.columns.iter().filter_map(|it| match &it.key {
+                IndexKey::Expression(text, _) => Some(text),
+                IndexKey::Column(_) => None,
+            });
+            callers.extend(
+                keys.chain(&index.predicate)
+                    .map(|text| (PG_CLASS, index.oid, text)),
+            );
+        }
         callers.extend(
             table
                 .checks
@@ -368,58 +396,41 @@ fn schema_name(ctx: &StatementContext, schema: u32) -> Datum {
     optional_text(ctx.catalog.schema(schema).map(|it| it.name.as_str()))
 }
 
-/// How the standard's views name a routine, and describe a type.
-fn specific(
-    ctx: &StatementContext,
-    routine: &Routine,
-    type_oid: u32,
-) -> (Vec<(&'static str, Datum)>, [Datum; 3]) {
-    let name = ctx.catalog.declared_name(&[], type_oid);
-    let found = ctx.catalog.sql_type(type_oid, -1);
-    let named = found
-        .as_ref()
-        .and_then(|it| ctx.catalog.any_type(it.user_type()?));
-    let kind = match &found {
-        Some(it) if it.is_array() => "ARRAY",
-        _ if named.is_some() => "USER-DEFINED",
-        _ => &name,
-    };
-    let row = vec![
-        ("specific_catalog", text(&ctx.settings.database)),
-        ("specific_schema", schema_name(ctx, routine.schema)),
-        (
-            "specific_name",
-            text(&format!("{}_{}", routine.name, routine.oid)),
-        ),
-    ];
-    let schema = named.map_or(text("pg_catalog"), |it| schema_name(ctx, it.schema));
-    (
-        row,
-        [
-            text(kind),
-            schema,
-            found.map_or(text(&name), |it| text(&it.internal_name())),
-        ],
-    )
+/// The name by which the standard's views tell overloads apart.
+pub(super) fn specific_name(routine: &Routine) -> String {
+    format!("{}_{}", routine.name, routine.oid)
+}
+
+fn specific(ctx: &StatementContext, routine: &Routine) -> Values {
+    named(ctx, SPECIFIC, routine.schema, &specific_name(routine))
 }
 
 pub fn routines(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("information_schema", "routines")?;
     let yes = |is: bool| text(if is { "YES" } else { "NO" });
     for it in ctx.routines() {
-        let (mut row, returns) = specific(ctx, it, it.returns);
+        let mut row = specific(ctx, it);
         if it.kind != RoutineKind::Procedure {
             row.extend(
-                ["data_type", "type_udt_schema", "type_udt_name"]
-                    .into_iter()
-                    .zip(returns),
+                [
+                    "data_type",
+                    "type_udt_catalog",
+                    "type_udt_schema",
+                    "type_udt_name",
+                ]
+                .into_iter()
+                .zip(described(ctx, it.returns)),
             );
+            row.push(("dtd_identifier", text("0")));
             row.push(("is_null_call", yes(it.strict)));
         }
         if it.kind != RoutineKind::Aggregate {
             row.extend([
                 ("routine_type", text(&it.kind.name().to_uppercase())),
-                ("routine_definition", text(&it.body)),
+                (
+                    "routine_definition",
+                    text(routine_text::standard_body(ctx, it).map_or(&*it.body, |_| "")),
+                ),
             ]);
         }
         let language = routine_text::language(it);
@@ -432,6 +443,10 @@ pub fn routines(ctx: &Listing<'_>) -> Result<Vec<Row>> {
                 text(if language == "sql" { "SQL" } else { "EXTERNAL" }),
             ),
             ("external_language", text(&language.to_uppercase())),
+            ("schema_level_routine", yes(true)),
+            ("max_dynamic_result_sets", int4(0)),
+            ("as_locator", yes(false)),
+            ("is_udt_dependent", yes(false)),
             ("parameter_style", text("GENERAL")),
             ("sql_data_access", text("MODIFIES")),
             (
@@ -456,9 +471,16 @@ pub fn parameters(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("information_schema", "parameters")?;
     for routine in ctx.routines() {
         for (number, it) in (1..).zip(&routine.parameters) {
-            let (mut row, own) = specific(ctx, routine, it.type_oid);
-            row.extend(["data_type", "udt_schema", "udt_name"].into_iter().zip(own));
+            let mut row = specific(ctx, routine);
+            row.extend(
+                super::type_usage::TYPE
+                    .into_iter()
+                    .zip(described(ctx, it.type_oid)),
+            );
             row.extend([
+                ("dtd_identifier", text(&number.to_string())),
+                ("is_result", text("NO")),
+                ("as_locator", text("NO")),
                 ("ordinal_position", int4(number)),
                 ("parameter_mode", text(mode_names(it.mode).1)),
                 (

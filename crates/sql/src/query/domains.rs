@@ -35,6 +35,8 @@ thread_local! {
 pub struct DomainRules {
     /// Of the declared type, for errors.
     name: String,
+    /// Its schema, and its name without that or quotes.
+    identity: (String, String),
     not_null: bool,
     /// By name, over a row that has the value alone.
     checks: Vec<(String, Scalar)>,
@@ -101,7 +103,8 @@ impl DomainRules {
 
     fn error(&self, state: SqlState, message: String) -> Error {
         let mut error = Error::new(state, message);
-        error.fields.data_type = Some(self.name.clone());
+        error.fields.schema = Some(self.identity.0.clone());
+        error.fields.data_type = Some(self.identity.1.clone());
         error
     }
 
@@ -225,6 +228,8 @@ impl Binder<'_> {
             .planner
             .catalog
             .type_name(&self.planner.settings.search_path, named);
+        let schema = crate::pg_catalog::relations::schema_name(self.planner.catalog, named.schema);
+        rules.identity = (schema.to_string(), named.name.clone());
         Ok(rules)
     }
 

@@ -3,7 +3,7 @@
 use crate::catalog::Catalog;
 use crate::context::ExprSettings;
 use crate::ddl::quote_ident;
-use crate::pg_catalog::{function_names, lesser, type_names};
+use crate::pg_catalog::{extension_functions, function_names, lesser, type_names};
 use std::sync::Arc;
 use types::packed::Value;
 use types::packed::regconfig::{ConfigId, REGCONFIG};
@@ -131,7 +131,11 @@ pub fn parse(
         }
         _ => {}
     }
-    let parts = split_name(text)?;
+    let parts = match crate::pg_catalog::names::split(text) {
+        // That of a type may have several words, or brackets.
+        Err(_) if *to == SqlType::Regtype => vec![text.to_owned()],
+        parts => parts?,
+    };
     let (schema, name) = match parts.as_slice() {
         [name] => (None, name.as_str()),
         [schema, name] => (Some(schema.as_str()), name.as_str()),
@@ -153,8 +157,12 @@ pub fn parse(
         }
     };
     let database = catalog.database_by_name(&settings.database).map(|d| d.oid);
-    let undefined =
-        |state, kind: &str| Error::new(state, format!("{kind} \"{text}\" does not exist"));
+    let undefined = |state, kind: &str| {
+        Error::new(
+            state,
+            format!("{kind} \"{}\" does not exist", parts.join(".")),
+        )
+    };
     let oid = match to {
         SqlType::Regclass => {
             let built_in = schema.is_none_or(|s| s == "pg_catalog" || s == "information_schema");
@@ -213,7 +221,17 @@ pub fn show(oid: u32, from: &SqlType, catalog: &Catalog, settings: &ExprSettings
     if oid == 0 && !matches!(from, SqlType::Regoper | SqlType::Regoperator) {
         return NO_OBJECT.into();
     }
-    let name = match from {
+    known_name(oid, from, catalog, settings).unwrap_or_else(|| oid.to_string())
+}
+
+/// The same, but `None` when there is nothing.
+pub fn known_name(
+    oid: u32,
+    from: &SqlType,
+    catalog: &Catalog,
+    settings: &ExprSettings,
+) -> Option<String> {
+    match from {
         _ if is_closed(oid, catalog, settings) => None,
         SqlType::Regclass => relation_name(oid, catalog, settings),
         SqlType::Regtype => catalog
@@ -229,8 +247,10 @@ pub fn show(oid: u32, from: &SqlType, catalog: &Catalog, settings: &ExprSettings
         SqlType::Regrole => catalog.role(oid).map(|r| quote_ident(&r.name)),
         SqlType::Regproc => function_names::name_of(oid)
             .map(str::to_string)
+            .or_else(|| extension_functions::name_of(oid, catalog, settings))
             .or_else(|| Some(catalog.routine_name(&settings.search_path, catalog.routine(oid)?))),
-        SqlType::Regprocedure => function_names::signature_of(oid)
+        SqlType::Regprocedure => extension_functions::signature_of(oid, catalog, settings)
+            .or_else(|| function_names::signature_of(oid))
             .or_else(|| {
                 Some(catalog.routine_signature(&settings.search_path, catalog.routine(oid)?))
             })
@@ -243,8 +263,7 @@ pub fn show(oid: u32, from: &SqlType, catalog: &Catalog, settings: &ExprSettings
             (catalog.lesser(oid)).map(|own| catalog.lesser_name(&settings.search_path, own))
         }
         _ => None,
-    };
-    name.unwrap_or_else(|| oid.to_string())
+    }
 }
 
 /// Whether the object is in a database to which the role may not connect. Names of other databases are shown, since the rows of a
@@ -300,41 +319,4 @@ fn relation_name(oid: u32, catalog: &Catalog, settings: &ExprSettings) -> Option
         quote_ident(&schema.name),
         quote_ident(&name)
     ))
-}
-
-/// Splits `schema."Name"` into folded parts.
-fn split_name(text: &str) -> Result<Vec<String>> {
-    let bad = || {
-        Error::new(
-            SqlState::INVALID_NAME,
-            format!("invalid name syntax: \"{text}\""),
-        )
-    };
-    let mut parts = Vec::new();
-    let mut current = String::new();
-    let mut chars = text.chars().peekable();
-    let mut quoted = false;
-    while let Some(c) = chars.next() {
-        match c {
-            '"' if quoted && chars.peek() == Some(&'"') => {
-                chars.next();
-                current.push('"');
-            }
-            '"' => quoted = !quoted,
-            '.' if !quoted => parts.push(std::mem::take(&mut current)),
-            c if quoted => current.push(c),
-            c => current.push(c.to_ascii_lowercase()),
-        }
-    }
-    if quoted {
-        return Err(bad());
-    }
-    parts.push(current);
-    if parts.iter().any(String::is_empty) {
-        return Err(bad());
-    }
-    Ok(parts
-        .iter()
-        .map(|it| types::text::fit_name(it).to_owned())
-        .collect())
 }

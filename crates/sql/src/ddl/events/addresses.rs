@@ -178,23 +178,27 @@ pub(super) fn addresses(catalog: &Catalog, oid: ObjectId) -> Vec<Address> {
     }
 }
 
-/// The kind, schema, name and identity of an object that users made in a database; none of them if there is no such.
-pub(crate) fn identify(
-    catalog: &Catalog,
-    database: ObjectId,
-    key: (u32, ObjectId, i32),
-) -> [Option<String>; 4] {
+/// An object that users made in a database.
+pub(super) fn find(catalog: &Catalog, database: ObjectId, key: Key) -> Option<Address> {
     let oid = key.1;
     let table = (catalog.table_of_index(oid)).or_else(|| catalog.table_of_constraint(oid));
     // Triggers, rules and defaults are found only by looking through their relations.
     let near = [oid, table.map_or(database, |it| it.oid)];
     let tables = catalog.tables(database).map(|it| it.oid);
     let views = catalog.views(database).map(|it| it.oid);
-    let all = near.into_iter().chain(tables).chain(views);
-    let found = all
-        .flat_map(|it| addresses(catalog, it))
-        .find(|it| it.key == key);
-    found.map_or_else(Default::default, |it| {
+    let types = catalog.named_types(database).map(|it| it.oid);
+    let all = near.into_iter().chain(tables).chain(views).chain(types);
+    all.flat_map(|it| addresses(catalog, it))
+        .find(|it| it.key == key)
+}
+
+/// The kind, schema, name and identity of such an object; none of them if there is no such.
+pub(crate) fn identify(
+    catalog: &Catalog,
+    database: ObjectId,
+    key: (u32, ObjectId, i32),
+) -> [Option<String>; 4] {
+    find(catalog, database, key).map_or_else(Default::default, |it| {
         // A column has the name of its relation.
         let name = it
             .name

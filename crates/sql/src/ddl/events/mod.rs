@@ -4,9 +4,11 @@
 //! has written, as they were and as they are. So nothing is spent on this where no event trigger is.
 
 mod addresses;
+mod descriptions;
 mod subject;
 
 pub(crate) use addresses::identify;
+pub(crate) use descriptions::describe;
 pub(crate) use subject::Subject;
 
 use crate::catalog::descriptor::{ObjectId, PG_CATALOG_OID, Table};

@@ -73,7 +73,13 @@ async fn alter(
     name: &RoutineName,
     options: &[RoutineOption],
 ) -> Result<()> {
-    let mut routine = d.lock_own_routine(to_change(d, name)?).await?;
+    let oid = match to_change(d, name) {
+        Err(error) if error.state == SqlState::FEATURE_NOT_SUPPORTED => {
+            return pass_over(d, name, options, error);
+        }
+        found => found?,
+    };
+    let mut routine = d.lock_own_routine(oid).await?;
     d.free_name(NameKind::Routine, routine.schema, &routine.identity())
         .await?;
     for option in options {
@@ -99,6 +105,30 @@ async fn alter(
     )
     .await?;
     d.put(Descriptor::Routine(routine))
+}
+
+/// Scripts give an owner or a search path to all functions of a schema, and so to those of extensions, whose answers depend on neither.
+/// Any other change of a routine without a descriptor gets the `refusal`.
+fn pass_over(
+    d: &mut DdlContext<'_>,
+    name: &RoutineName,
+    options: &[RoutineOption],
+    refusal: Error,
+) -> Result<()> {
+    let Some(owner) = built_in::extension_owner(d, name)? else {
+        return Err(refusal);
+    };
+    let what = match options {
+        [RoutineOption::Owner(role)] => {
+            super::namespace::role_of(d, &Owner::Ident(role.clone()))?;
+            "owner"
+        }
+        [RoutineOption::Set(setting, _)] if setting == "search_path" => "search path",
+        _ => return Err(refusal),
+    };
+    d.must_own(owner, "function", &name.name.to_string())?;
+    d.notice(format!("the {what} of an extension's function is not kept"));
+    Ok(())
 }
 
 /// Applies an option that both CREATE and ALTER have; others are left to the caller.

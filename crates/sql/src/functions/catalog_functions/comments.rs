@@ -1,7 +1,5 @@
 //! COMMENT ON, read back.
 
-use super::definitions::format_type;
-use super::visibility::relation_place;
 use super::*;
 use crate::pg_catalog::belonging::PG_PUBLICATION;
 use crate::pg_catalog::extensions::{PG_EXTENSION, installed};
@@ -75,47 +73,15 @@ pub(super) fn comments(to: &mut Register<'_>) {
     });
 }
 
-/// Relations with their columns, schemas and types.
 fn describe_object(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
-    let (class, oid) = (oid_at(args, 0)?, object_at(ctx, args, 1)?);
-    let shown = match class {
-        PG_NAMESPACE => {
-            let schema = ctx.catalog.schema(oid);
-            schema.map(|schema| format!("schema {}", quote_ident(&schema.name)))
-        }
-        PG_TYPE => Some(match ctx.catalog.listed_type_name(&ctx.settings, oid) {
-            Some(name) => format!("type {name}"),
-            _ => format!("type {}", format_type(oid, Some(-1))),
-        }),
-        PG_CLASS => match (relation_place(ctx, oid), ctx.catalog.relation(oid)) {
-            (Some((database, schema, name)), Some(relation)) => {
-                let (kind, column) = match &relation {
-                    Relation::Table(table) => ("table", column_name(&table.columns, args)?),
-                    Relation::View(view) => {
-                        let at = usize::try_from(int4_at(args, 2)? - 1).ok();
-                        let column = at.and_then(|at| view.columns.get(at));
-                        ("view", column.map(|(name, _)| name.clone()))
-                    }
-                    Relation::Sequence(_) => ("sequence", None),
-                    Relation::Index(..) => ("index", None),
-                };
-                let (catalog, settings) = (&ctx.catalog, &ctx.settings);
-                let name = deparse::shown_name(catalog, settings, database, schema, &name, oid);
-                let column = column.map_or(String::new(), |column| format!("column {column} of "));
-                Some(format!("{column}{kind} {name}"))
-            }
-            _ => None,
-        },
-        _ => None,
-    };
-    Ok(optional_text(shown.as_deref()))
-}
-
-fn column_name(columns: &[Column], args: &[Datum]) -> Result<Option<String>> {
-    let at = usize::try_from(int4_at(args, 2)? - 1).ok();
-    Ok(at
-        .and_then(|at| columns.get(at))
-        .map(|column| column.name.clone()))
+    let key = (
+        oid_at(args, 0)?,
+        object_at(ctx, args, 1)?,
+        int4_at(args, 2)?,
+    );
+    Ok(optional_text(
+        crate::ddl::events::describe(ctx, key).as_deref(),
+    ))
 }
 
 /// Of whatever in the database has this id.

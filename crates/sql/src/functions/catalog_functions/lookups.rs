@@ -2,9 +2,12 @@
 
 use super::session::search_path;
 use super::*;
-use crate::query::object_names::written_oid;
+use crate::query::object_names::{self, written_oid};
+use types::packed::Value;
+use types::packed::cstring::{CSTRING, CString};
 
 pub(super) fn lookups(to: &mut Register<'_>) {
+    text_forms(to);
     to.add("to_regclass", &[Text], Regclass, |ctx, args| {
         if let Some(oid) = written_oid(text_at(args, 0)?) {
             return Ok(Datum::Oid(oid));
@@ -73,4 +76,19 @@ pub(super) fn lookups(to: &mut Register<'_>) {
         let found = ctx.catalog.role_by_name(&name);
         Ok(found.map_or(Datum::Null, |role| Datum::Oid(role.oid)))
     });
+}
+
+/// The functions for input and output of these types, which older programs call where a cast would do.
+fn text_forms(to: &mut Register<'_>) {
+    macro_rules! forms {
+        ($($name:literal $own:ident)*) => {$(
+            to.add(concat!($name, "in"), &[CSTRING.sql_type()], SqlType::$own, |ctx, args| {
+                object_names::parse(&CString::unpack(&args[0])?.0, &SqlType::$own, &ctx.catalog, &ctx.settings)
+            });
+            to.add(concat!($name, "out"), &[SqlType::$own], CSTRING.sql_type(), |ctx, args| {
+                Ok(CString(object_names::show(oid_at(args, 0)?, &SqlType::$own, &ctx.catalog, &ctx.settings)).pack())
+            });
+        )*};
+    }
+    forms! { "regclass" Regclass "regtype" Regtype "regproc" Regproc "regprocedure" Regprocedure }
 }

@@ -3,6 +3,7 @@
 use super::{Register, object_at};
 use crate::catalog::routines::Routine;
 use crate::context::StatementContext;
+use crate::pg_catalog::extension_functions;
 use crate::pg_catalog::function_names::declaration_of;
 use crate::pg_catalog::relations::database;
 use crate::pg_catalog::routine_text as text;
@@ -11,9 +12,19 @@ use types::{Datum, Result, SqlType};
 
 pub(super) fn routines(to: &mut Register<'_>) {
     use SqlType::{Bool, Int4, Oid, Text};
-    to.add("pg_get_functiondef", &[Oid], Text, |ctx, args| {
-        about(ctx, args, |it| text::definition(ctx, it))
-    });
+    to.add(
+        "pg_get_functiondef",
+        &[Oid],
+        Text,
+        |ctx, args| match extension_functions::definition(
+            object_at(ctx, args, 0)?,
+            &ctx.catalog,
+            &ctx.settings,
+        ) {
+            Some(definition) => Ok(Datum::Text(definition.into())),
+            None => about(ctx, args, |it| text::definition(ctx, it)),
+        },
+    );
     to.add("pg_get_function_arguments", &[Oid], Text, |ctx, args| {
         arguments(ctx, args, true)
     });
@@ -27,7 +38,7 @@ pub(super) fn routines(to: &mut Register<'_>) {
         "pg_get_function_result",
         &[Oid],
         Text,
-        |ctx, args| match declaration_of(object_at(ctx, args, 0)?) {
+        |ctx, args| match declaration_of(object_at(ctx, args, 0)?, &ctx.catalog, &ctx.settings) {
             Some((_, result)) => Ok(Datum::Text(result.into())),
             None => about(ctx, args, |it| text::result(ctx, it)),
         },
@@ -50,11 +61,13 @@ pub(super) fn routines(to: &mut Register<'_>) {
         },
     );
     to.add("pg_function_is_visible", &[Oid], Bool, |ctx, args| {
-        let routine = ctx.catalog.routine(object_at(ctx, args, 0)?);
-        Ok(Datum::Bool(routine.is_none_or(|it| {
-            ctx.catalog
-                .is_routine_visible(&ctx.settings.search_path, it)
-        })))
+        let oid = object_at(ctx, args, 0)?;
+        Ok(Datum::Bool(match ctx.catalog.routine(oid) {
+            Some(it) => ctx
+                .catalog
+                .is_routine_visible(&ctx.settings.search_path, it),
+            None => !extension_functions::is_hidden(oid, &ctx.catalog, &ctx.settings),
+        }))
     });
     to.add("pg_get_ruledef", &[Oid], Text, rule_definition);
     to.add("pg_get_ruledef", &[Oid, Bool], Text, rule_definition);
@@ -83,7 +96,7 @@ pub(super) fn routines(to: &mut Register<'_>) {
 }
 
 fn arguments(ctx: &StatementContext, args: &[Datum], with_defaults: bool) -> Result<Datum> {
-    match declaration_of(object_at(ctx, args, 0)?) {
+    match declaration_of(object_at(ctx, args, 0)?, &ctx.catalog, &ctx.settings) {
         Some((arguments, _)) => Ok(Datum::Text(arguments.into())),
         None => about(ctx, args, |it| {
             Some(text::arguments(ctx, it, with_defaults))
