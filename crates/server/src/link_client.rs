@@ -1,8 +1,8 @@
-//! The connections of `dblink`, by the program's own [`crate::client`].
+//! The connections of `dblink` and `postgres_fdw`, by the program's own [`crate::client`].
 
 use crate::client::{Answer, Connection, Failure, Settings, Status};
 use futures::future::BoxFuture;
-use sql::dblink::{Destination, Link, Reply, not_connected, prohibited};
+use sql::dblink::{Destination, Link, Reply, not_connected, password_required};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -41,14 +41,12 @@ impl LinkClient {
 
     pub async fn open(&self, to: Destination<'_>) -> Result<Box<dyn Link>> {
         let settings = Settings::of_link(&to, self.own).map_err(not_connected)?;
-        let no_password =
-            |why: &str| prohibited("password or GSSAPI delegated credentials required").detail(why);
         if !to.is_trusted && settings.password.is_none() {
-            return Err(no_password(
+            return Err(password_required(
                 "Non-superusers must provide a password in the connection string.",
             ));
         }
-        if !to.is_trusted && settings.names_files() {
+        if !to.may_name_files && settings.names_files() {
             let message = "only superusers may name files of the server in a connection string";
             return Err(Error::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         }
@@ -56,12 +54,12 @@ impl LinkClient {
         let place =
             place.filter(|_| to.is_trusted || self.places.available_permits() >= RESERVED_LINKS);
         let place = place.ok_or_else(|| {
-            not_connected(format!("A node has at most {MAX_LINKS} connections of dblink, the last {RESERVED_LINKS} for superusers."))
+            not_connected(format!("A node has at most {MAX_LINKS} connections of dblink and postgres_fdw, the last {RESERVED_LINKS} for superusers."))
         })?;
         let connection = Connection::open(&settings).await;
         let connection = connection.map_err(|failure| not_connected(&error(failure).message))?;
         if !to.is_trusted && !connection.has_used_password() {
-            return Err(no_password(
+            return Err(password_required(
                 "Non-superusers may only connect to a server that asks for their password.",
             )
             .hint("A node asks clients on its own machine only with --loopback-auth password."));
@@ -127,6 +125,10 @@ impl Link for OpenLink {
                 drop(place);
             }));
         }
+    }
+
+    fn has_used_password(&self) -> bool {
+        self.connection.has_used_password()
     }
 
     fn is_in_block(&self) -> bool {

@@ -22,6 +22,7 @@ pub mod direct;
 pub mod dml;
 pub mod explain;
 pub mod files;
+mod foreign;
 pub mod functions;
 pub mod instance;
 pub mod inverted;

@@ -55,6 +55,7 @@ pub use cursor::{CursorOptions, FetchCount, FetchStatement};
 pub use definition::access;
 pub use definition::amendment::Amendment;
 pub use definition::collation;
+pub use definition::foreign_data;
 pub use definition::lesser;
 pub use definition::publication;
 pub use definition::routine::{

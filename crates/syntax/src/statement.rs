@@ -412,6 +412,9 @@ impl Parser<'_> {
         if let Some(statement) = self.routine_statement()? {
             return Ok(statement);
         }
+        if let Some(statement) = self.foreign_statement()? {
+            return Ok(statement);
+        }
         if let Some(statement) = self.lesser_statement()? {
             return Ok(statement);
         }
@@ -433,11 +436,7 @@ impl Parser<'_> {
 }
 
 /// Statements of PostgreSQL that are no part of this program, by their first words.
-const FOREIGN: &[&[K]] = &[
-    &[K::Import, K::Foreign, K::Schema],
-    &[K::Load],
-    &[K::Security, K::Label],
-];
+const FOREIGN: &[&[K]] = &[&[K::Load], &[K::Security, K::Label]];
 
 impl Parser<'_> {
     /// The error for a statement that begins with none of the known words.

@@ -137,7 +137,9 @@ impl Settings {
     pub fn of_link(to: &Destination<'_>, own: SocketAddr) -> Result<Settings, String> {
         let text = to.connection.trim();
         if !(text.is_empty() || text.contains('=') || text.contains("://")) {
-            return Err("neither the name of an open connection nor a connection string".into());
+            return Err(
+                "neither the name of an open connection or a server nor a connection string".into(),
+            );
         }
         let mut settings = Settings::within(text, &|name| match name {
             "PGUSER" => Some(to.user.into()),

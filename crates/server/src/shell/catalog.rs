@@ -19,7 +19,7 @@ pub fn relations(kinds: &str, pattern: &str) -> String {
     format!(
         "SELECT n.nspname AS \"Schema\", c.relname AS \"Name\", \
          CASE c.relkind WHEN 'r' THEN 'table' WHEN 'i' THEN 'index' WHEN 'S' THEN 'sequence' \
-         WHEN 'v' THEN 'view' WHEN 'm' THEN 'materialized view' WHEN 'p' THEN 'partitioned table' \
+         WHEN 'f' THEN 'foreign table' WHEN 'v' THEN 'view' WHEN 'm' THEN 'materialized view' WHEN 'p' THEN 'partitioned table' \
          WHEN 'I' THEN 'partitioned index' ELSE 'other' END AS \"Type\", \
          pg_catalog.pg_get_userbyid(c.relowner) AS \"Owner\"{table} \
          FROM pg_catalog.pg_class c \

@@ -109,7 +109,7 @@ pub fn parse<'a>(name: &str, arguments: &'a [String]) -> Result<Command<'a>, Str
     let relations = |kinds| Command::List(catalog::relations(kinds, rest));
     // A plus asks psql for more detail, which there is none of here.
     Ok(match name.trim_end_matches('+') {
-        "\\d" if rest.is_empty() || rest.contains(['*', '?']) => relations("rpvmS"),
+        "\\d" if rest.is_empty() || rest.contains(['*', '?']) => relations("rpvmSf"),
         "\\d" => Command::Describe(joined),
         "\\dt" => relations("rp"),
         "\\dv" => relations("v"),

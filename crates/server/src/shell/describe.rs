@@ -26,6 +26,7 @@ impl Shell {
                 "p" => "Partitioned table",
                 "v" => "View",
                 "m" => "Materialized view",
+                "f" => "Foreign table",
                 "S" => "Sequence",
                 "i" | "I" => "Index",
                 _ => "Relation",

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 const RELATIONS: &str = "SELECT c.oid, n.nspname, c.relname, pg_catalog.pg_table_is_visible(c.oid) \
      FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
-     WHERE c.relkind IN ('r', 'p', 'v', 'm', 'S')";
+     WHERE c.relkind IN ('r', 'p', 'v', 'm', 'S', 'f')";
 const COLUMNS: &str = "SELECT attrelid::oid, attnum, attname FROM pg_catalog.pg_attribute \
      WHERE attnum > 0 AND NOT attisdropped";
 const FOREIGN_KEYS: &str = "SELECT conrelid::oid, conkey, confrelid::oid, confkey \

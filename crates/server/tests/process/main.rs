@@ -20,6 +20,7 @@ mod deadlocks;
 mod doors;
 mod dumps;
 mod files;
+mod foreign_tables;
 mod full_disk;
 mod heavy;
 mod host;

@@ -18,6 +18,9 @@ pub enum ObjectKind {
     Sequence,
     Type,
     Routine,
+    /// Of foreign data. These two are lesser objects, and have no descriptors.
+    Wrapper,
+    Server,
 }
 
 impl ObjectKind {
@@ -28,7 +31,7 @@ impl ObjectKind {
             ObjectKind::Schema => const { Privileges::of("UC") },
             ObjectKind::Relation => const { Privileges::of("arwdDxt") },
             ObjectKind::Sequence => const { Privileges::of("rwU") },
-            ObjectKind::Type => Privileges::USAGE,
+            ObjectKind::Type | ObjectKind::Wrapper | ObjectKind::Server => Privileges::USAGE,
             ObjectKind::Routine => Privileges::EXECUTE,
         }
     }
@@ -59,6 +62,8 @@ impl ObjectKind {
             ObjectKind::Sequence => "sequence",
             ObjectKind::Type => "type",
             ObjectKind::Routine => "function",
+            ObjectKind::Wrapper => "foreign-data wrapper",
+            ObjectKind::Server => "foreign server",
         }
     }
 }
@@ -179,9 +184,11 @@ impl Catalog {
             _ if oid < FIRST_USER_OBJECT_ID => None,
             _ => match self.table_of_constraint(oid) {
                 Some(table) => Some(table.database),
-                None => (self.lesser(oid))
-                    .and_then(|own| Some(self.schema(own.schema)?.database))
-                    .or_else(|| Some(self.domain_check(oid)?.0.database)),
+                None => (self
+                    .databases()
+                    .find(|it| it.lesser.iter().any(|own| own.oid == oid)))
+                .map(|it| it.oid)
+                .or_else(|| Some(self.domain_check(oid)?.0.database)),
             },
         };
         home.filter(|home| database != Authority::SYSTEM.database && *home != database)

@@ -31,6 +31,7 @@ const IDS: &[&str] = &[
     "known_columns",
     "left_type",
     "mapping",
+    "of_extension",
     "of_table",
     "of_type",
     "origins",
@@ -46,12 +47,14 @@ const IDS: &[&str] = &[
     "right_type",
     "role",
     "roles",
+    "server",
     "source_type",
     "state",
     "target_type",
     "type_oid",
     "used_columns",
     "withheld",
+    "wrapper",
 ];
 /// Maps whose keys are ids.
 const KEYED: &[&str] = &["check_comments", "inherited", "part_comments"];

@@ -209,7 +209,7 @@ fn with_parts(
 ) -> Result<Vec<ObjectId>> {
     let found = catalog.require(database, &[], Some(schema), name);
     let table = match found.map_err(|error| error.detail(NOT_THEN))? {
-        Relation::Table(table) if table.materialized.is_none() => table,
+        Relation::Table(table) if table.is_ordinary() => table,
         _ => {
             let message = format!("\"{name}\" is not a table");
             return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message));

@@ -203,6 +203,9 @@ pub struct Table {
     /// It is a materialized view: only REFRESH writes its rows.
     #[serde(default)]
     pub materialized: Option<Box<Materialized>>,
+    /// It is a foreign table: its rows are at another server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub foreign: Option<Box<super::foreign::ForeignTable>>,
     /// DISABLE TRIGGER ALL: changes of its rows look at no foreign key, neither its own nor those that refer to it.
     #[serde(default)]
     pub triggers_disabled: bool,

@@ -1,4 +1,5 @@
-//! Lesser objects: operators, casts, extended statistics, event triggers, and configurations and dictionaries of text search.
+//! Lesser objects: operators, casts, extended statistics, event triggers, configurations and dictionaries of text search, and
+//! the wrappers, servers and user mappings of foreign data.
 //!
 //! A database has few of them, so they have no descriptors: they are one list in that of the database. All are named, owned,
 //! commented on and dropped alike, and differ in their [`Definition`].
@@ -9,6 +10,7 @@
 use super::Catalog;
 use super::descriptor::ObjectId;
 use super::event_triggers::EventTrigger;
+use super::foreign::{Server, UserMapping, Wrapper};
 use super::search::{Dictionary, Mapping};
 use crate::ddl::quote_ident;
 use crate::query::type_names::kept_id;
@@ -21,7 +23,7 @@ pub use syntax::lesser::LesserKind;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Lesser {
     pub oid: ObjectId,
-    /// A cast is in `pg_catalog`, has an empty name, and the owner of built-in objects. An event trigger is there, too.
+    /// A cast is in `pg_catalog`, has an empty name, and the owner of built-in objects. Other kinds without a schema are there, too.
     pub schema: ObjectId,
     pub name: String,
     pub owner: ObjectId,
@@ -37,6 +39,9 @@ pub enum Definition {
     Configuration { mapping: Mapping },
     Dictionary(Dictionary),
     EventTrigger(EventTrigger),
+    Wrapper(Wrapper),
+    Server(Server),
+    UserMapping(UserMapping),
 }
 
 /// Types are object ids, as in the signature of a routine.
@@ -102,6 +107,9 @@ impl Lesser {
             Definition::Configuration { .. } => LesserKind::Configuration,
             Definition::Dictionary(_) => LesserKind::Dictionary,
             Definition::EventTrigger(_) => LesserKind::EventTrigger,
+            Definition::Wrapper(_) => LesserKind::Wrapper,
+            Definition::Server(_) => LesserKind::Server,
+            Definition::UserMapping(_) => LesserKind::UserMapping,
         }
     }
 
@@ -133,6 +141,7 @@ impl Lesser {
                 own.left_type.into_iter().chain([own.right_type]).collect()
             }
             Definition::Cast(own) => vec![own.source_type, own.target_type],
+            Definition::UserMapping(own) => vec![own.server, self.owner],
             _ => Vec::new(),
         }
     }
@@ -144,7 +153,7 @@ impl Lesser {
             && self.signature() == other.signature()
     }
 
-    /// The object ids of the types, routines, dictionaries and extensions that it needs.
+    /// The object ids of the types, routines, extensions and lesser objects that it needs.
     pub fn needs(&self) -> Vec<ObjectId> {
         let mut needed = self.signature();
         match &self.definition {
@@ -163,6 +172,9 @@ impl Lesser {
             Definition::Configuration { mapping } => needed.extend(mapping.values().flatten()),
             Definition::Dictionary(_) => {}
             Definition::EventTrigger(own) => needed.push(own.function),
+            Definition::Wrapper(own) => needed.push(own.of_extension),
+            Definition::Server(own) => needed.push(own.wrapper),
+            Definition::UserMapping(own) => needed = vec![own.server],
         }
         needed.sort_unstable();
         needed.dedup();
@@ -250,6 +262,12 @@ impl Catalog {
                 self.declared_name(search_path, cast.source_type),
                 self.declared_name(search_path, cast.target_type)
             ),
+            Definition::UserMapping(mapping) => format!(
+                "for {} on server {}",
+                self.mapped_user(own.owner),
+                self.foreign_name(mapping.server)
+            ),
+            Definition::Wrapper(_) | Definition::Server(_) => own.name.clone(),
             _ => self.lesser_name(search_path, own),
         };
         format!("{} {name}", own.kind().noun())

@@ -12,6 +12,7 @@ pub mod editions;
 pub mod event_triggers;
 pub mod exclusion;
 pub mod extensions;
+pub mod foreign;
 pub mod id_map;
 pub mod ids;
 pub mod inheritance;
@@ -368,10 +369,9 @@ impl Catalog {
         self.view(oid).or_else(|| self.materialized.get(&oid))
     }
 
-    /// Tables that are not materialized views.
+    /// Tables that are neither materialized views nor foreign.
     pub fn plain_tables(&self, database: ObjectId) -> impl Iterator<Item = &Arc<Table>> {
-        self.tables(database)
-            .filter(|table| table.materialized.is_none())
+        self.tables(database).filter(|table| table.is_ordinary())
     }
 
     /// Views that are not materialized.
@@ -511,8 +511,14 @@ impl Table {
     pub fn kind(&self) -> &'static str {
         match self.materialized {
             Some(_) => "materialized view",
+            None if self.foreign.is_some() => "foreign table",
             None => "table",
         }
+    }
+
+    /// Neither a materialized view nor a foreign table.
+    pub fn is_ordinary(&self) -> bool {
+        self.materialized.is_none() && self.foreign.is_none()
     }
 
     /// A constraint's name belongs to one of the table's keys, checks or foreign keys.

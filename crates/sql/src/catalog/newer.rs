@@ -56,6 +56,11 @@ impl Descriptor {
             }
             Descriptor::Role(role) if !role.system_settings.is_empty() => Some("ALTER SYSTEM"),
             Descriptor::View(view) if !view.rules.is_empty() => Some("a rule"),
+            Descriptor::Database(database)
+                if database.lesser.iter().any(|it| it.wrapper().is_some()) =>
+            {
+                Some("the extension postgres_fdw or dblink")
+            }
             Descriptor::Database(database) if !database.lesser.is_empty() => {
                 Some("an operator, cast, event trigger, statistics object or text search object")
             }
@@ -77,7 +82,7 @@ impl Descriptor {
             Descriptor::Database(database)
                 if (database.extensions.installed.iter()).any(|it| !it.members.is_empty()) =>
             {
-                Some("the extension pg_cron or dblink")
+                Some("the extension pg_cron")
             }
             Descriptor::Database(database) if database.refuses_connections => {
                 Some("ALLOW_CONNECTIONS false")

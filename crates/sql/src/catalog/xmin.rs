@@ -36,7 +36,7 @@ pub fn refuse_system_name(name: &str) -> Result<()> {
 impl Table {
     /// The table with the column `xmin`, if that is `wanted`. One from an earlier release may have an ordinary column of that name.
     pub fn with_xmin(self: &Arc<Table>, wanted: bool) -> Arc<Table> {
-        if !wanted || self.column_position(XMIN).is_some() {
+        if !wanted || self.foreign.is_some() || self.column_position(XMIN).is_some() {
             return Arc::clone(self);
         }
         let mut table = Table::clone(self);

@@ -2,7 +2,10 @@
 
 use super::remote::{Outcome, Remote, Remotes};
 use super::{Destination, prohibited};
+use crate::access::Privileges;
+use crate::catalog::lesser::LesserKind;
 use crate::context::StatementContext;
+use crate::foreign::Login;
 use crate::instance::Instance;
 use crate::pg_catalog::value::{array, text};
 use crate::query::casts::format_with_names;
@@ -82,13 +85,32 @@ impl<'a> Call<'a> {
         Ok(text("OK"))
     }
 
+    /// By the name of a foreign server, or a connection string.
     async fn connect(&self, connection: &str) -> Result<Remote> {
-        let destination = Destination {
+        let (ctx, settings) = (self.ctx, &self.ctx.settings);
+        let is_trusted =
+            ctx.rights().is_superuser || self.arguments.function() == "dblink_connect_u";
+        let login;
+        let destination = match ctx.catalog.foreign_object(
+            settings.authority.database,
+            LesserKind::Server,
             connection,
-            user: &self.ctx.settings.user,
-            database: &self.ctx.settings.database,
-            is_trusted: self.ctx.rights().is_superuser
-                || self.arguments.function() == "dblink_connect_u",
+        ) {
+            Ok(server) => {
+                login = Login::of_link(server.oid, ctx)?;
+                ctx.rights().require(server, Privileges::USAGE)?;
+                Destination {
+                    is_trusted,
+                    ..login.destination()
+                }
+            }
+            Err(_) => Destination {
+                connection,
+                user: &settings.user,
+                database: &settings.database,
+                is_trusted,
+                may_name_files: is_trusted,
+            },
         };
         let link = self.instance.connector()?.link(destination).await?;
         Ok(Remote::new(link, Arc::clone(&self.instance.env.spawn)))

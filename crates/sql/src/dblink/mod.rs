@@ -11,7 +11,7 @@
 //! - Rows count as memory of the query.
 //!
 //! # What it does not do
-//! It finds no deadlock between a session and its own link, and knows no foreign servers.
+//! It finds no deadlock between a session and its own link.
 
 pub(crate) mod calls;
 pub(crate) mod remote;
@@ -30,8 +30,10 @@ pub struct Destination<'a> {
     pub user: &'a str,
     /// The same.
     pub database: &'a str,
-    /// It may log in without a password, and name files.
+    /// It may log in without a password.
     pub is_trusted: bool,
+    /// The string may name files of the node.
+    pub may_name_files: bool,
 }
 
 /// A session at a server, by the simple protocol.
@@ -44,6 +46,9 @@ pub trait Link: Send + Sync {
 
     /// Has the server cancel what runs, and nothing that is sent later.
     fn interrupt(&mut self);
+
+    /// Whether the server has asked for the password.
+    fn has_used_password(&self) -> bool;
 
     /// Whether a transaction block is open there.
     fn is_in_block(&self) -> bool;
@@ -68,6 +73,11 @@ pub enum Reply {
 /// 08001.
 pub fn not_connected(reason: impl Into<String>) -> Error {
     Error::new(SqlState(*b"08001"), "could not establish connection").detail(reason.into())
+}
+
+/// 2F003, for a role that is no superuser.
+pub fn password_required(why: &str) -> Error {
+    prohibited("password or GSSAPI delegated credentials required").detail(why)
 }
 
 /// 2F003.

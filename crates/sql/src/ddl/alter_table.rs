@@ -62,7 +62,7 @@ pub(super) async fn alter_relation(
     };
     match relation {
         Relation::Table(table) => {
-            d.must_own(table.owner, "table", &name)?;
+            d.must_own(table.owner, table.kind(), &name)?;
             super::context::still_named(&table, d.lock_for(table.oid, changes).await)?;
             if !leaves_work(changes) {
                 d.jobs = None;
@@ -105,6 +105,7 @@ pub(super) async fn apply_all(
         for change in changes {
             let table = d.lock_for(oid, std::slice::from_ref(change)).await?;
             super::materialized::check_change(&table, change)?;
+            super::foreign::table::check_change(&table, change)?;
             super::typed_table::check_change(&table, change)?;
             let meant = super::not_null::dropped_by(&table, change);
             let change = meant.as_ref().unwrap_or(change);
@@ -160,6 +161,7 @@ impl Pass {
                 ColumnChange::AddIdentity { .. } => Pass::AddConstraintOrDefault,
                 ColumnChange::SetIdentity { .. }
                 | ColumnChange::NameNotNull(_)
+                | ColumnChange::ForeignOptions(_)
                 | ColumnChange::Tuning => Pass::Other,
             },
             _ => Pass::Other,

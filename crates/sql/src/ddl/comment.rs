@@ -22,15 +22,7 @@ pub(super) async fn comment_on(
         .map(ToString::to_string);
     match kind {
         CommentObject::Table | CommentObject::MaterializedView => {
-            let (schema, name) = object_name(d, name)?;
-            let wanted = kind.to_string().to_lowercase();
-            let table = match d.require(schema.as_deref(), &name)? {
-                Relation::Table(table) if table.kind() == wanted => table,
-                _ => return Err(wrong_kind(&name, &format!("a {wanted}"))),
-            };
-            let mut changed = (*d.lock_beside_writers(d.owned(table.oid)?).await?).clone();
-            changed.comment = comment;
-            d.put_table(changed)?;
+            comment_on_table(d, &kind.to_string().to_lowercase(), name, comment).await?
         }
         CommentObject::Column => comment_on_column(d, name, comment).await?,
         CommentObject::View => {
@@ -215,4 +207,21 @@ async fn comment_on_column(
         }
         _ => Err(wrong_kind(&name, "a table or view")),
     }
+}
+
+/// `wanted`: its [`Table::kind`].
+pub(super) async fn comment_on_table(
+    d: &mut DdlContext<'_>,
+    wanted: &str,
+    name: &ObjectName,
+    comment: Option<String>,
+) -> Result<()> {
+    let (schema, name) = object_name(d, name)?;
+    let table = match d.require(schema.as_deref(), &name)? {
+        Relation::Table(table) if table.kind() == wanted => table,
+        _ => return Err(wrong_kind(&name, &format!("a {wanted}"))),
+    };
+    let mut changed = (*d.lock_beside_writers(d.owned(table.oid)?).await?).clone();
+    changed.comment = comment;
+    d.put_table(changed).map(drop)
 }

@@ -254,6 +254,7 @@ fn parts(mut descriptor: Descriptor) -> BTreeSet<Part> {
             found.0.extend(referenced.map(Part::Referenced));
             found.refer(table.partition.as_ref().map(|it| it.parent));
             found.refer(table.of_type);
+            found.refer(table.foreign.as_ref().map(|it| it.server));
             found.refer(table.inheritance.parents.iter().copied());
             found.reactions(&table.triggers, &table.rules);
             for policy in &table.row_security.policies {

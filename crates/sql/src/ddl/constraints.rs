@@ -438,7 +438,7 @@ async fn referenced_table(
     }
     match d.require(schema.as_deref(), &name)? {
         Relation::Table(found) if found.oid == table.oid => Ok(table.clone()),
-        Relation::Table(found) if found.materialized.is_none() => {
+        Relation::Table(found) if found.is_ordinary() => {
             Ok((*super::partition::lock_tree(d, found.oid).await?[0]).clone())
         }
         _ => Err(Error::new(

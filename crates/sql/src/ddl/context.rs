@@ -134,6 +134,7 @@ impl DdlContext<'_> {
         super::routine::kept_calls::bind(self, &mut descriptor)?;
         let mut descriptor = super::materialized::with_table(self.catalog, descriptor);
         if let Descriptor::Table(table) = &mut descriptor {
+            super::foreign::table::check(self.catalog, table)?;
             super::not_null::settle_names(self.catalog, table);
             super::replicated::follow(self.catalog, table)?;
             super::row_type_columns::check(self.catalog, table)?;

@@ -13,6 +13,7 @@ use super::names::{ident, no_column, object_name};
 use super::not_null;
 use super::{inheritance, like, locality, sharding};
 use crate::catalog::descriptor::*;
+use crate::catalog::foreign::ForeignTable;
 use crate::catalog::inheritance::Part;
 use crate::catalog::store::{self, NameKind};
 use crate::response::ResultColumn;
@@ -30,6 +31,16 @@ pub(super) async fn create_table(
     create: &ast::CreateTable,
     parent: Option<&Table>,
 ) -> Result<Option<ObjectId>> {
+    create_with(d, create, parent, None).await
+}
+
+/// The same of a table that may be foreign.
+pub(super) async fn create_with(
+    d: &mut DdlContext<'_>,
+    create: &ast::CreateTable,
+    parent: Option<&Table>,
+    foreign: Option<ForeignTable>,
+) -> Result<Option<ObjectId>> {
     refuse_unsupported(create)?;
     if create.query.is_some() {
         return Err(Error::internal("CREATE TABLE AS came without its rows"));
@@ -42,6 +53,7 @@ pub(super) async fn create_table(
     let Some(mut table) = begin(d, create).await? else {
         return Ok(None);
     };
+    table.foreign = foreign.map(Box::new);
     let columns = parent.iter().flat_map(|it| it.live_columns());
     table
         .columns

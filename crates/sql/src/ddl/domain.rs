@@ -56,6 +56,7 @@ pub(super) async fn create(
                 draft.domain.checks.push(check);
             }
             ColumnOption::Collation(_) => {}
+            ColumnOption::Options(_) => return impossible("OPTIONS"),
             ColumnOption::Unique(_) => return impossible("unique constraints"),
             ColumnOption::PrimaryKey(_) => return impossible("primary key constraints"),
             ColumnOption::ForeignKey(_) => return impossible("foreign key constraints"),

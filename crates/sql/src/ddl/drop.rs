@@ -78,7 +78,7 @@ fn missing_relation(kind: &str, name: &str) -> Error {
     Error::new(state, format!("{kind} \"{name}\" does not exist"))
 }
 
-async fn drop_relations(
+pub(super) async fn drop_relations(
     d: &mut DdlContext<'_>,
     kind: &str,
     if_exists: bool,

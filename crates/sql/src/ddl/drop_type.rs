@@ -265,6 +265,12 @@ impl OfTypes {
             return Ok(());
         }
         plan.add_members(d, &extension.members)?;
+        let lesser = d.catalog.lesser_objects(d.database).iter();
+        let wrappers = lesser.filter(|it| {
+            it.wrapper()
+                .is_some_and(|it| it.of_extension == extension.oid)
+        });
+        plan.lesser.extend(wrappers.map(|it| it.oid));
         for other in d.catalog.extensions(d.database) {
             if Available::named(&other.name)?.required() == Some(&extension.name) {
                 let what = format!("extension {}", extension.name);

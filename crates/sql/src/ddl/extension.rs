@@ -87,6 +87,9 @@ async fn install(
         comment: Some(available.comment.into()),
         members,
     };
+    if let Some(wrapper) = crate::foreign::wrapper_of(available.name) {
+        super::foreign::create_wrapper(d, wrapper, extension.oid).await?;
+    }
     change(d, |all| all.installed.push(extension)).await
 }
 

@@ -31,6 +31,7 @@ async fn run(statement: &ExtraStatement, d: &mut DdlContext<'_>) -> Result<Strin
     let tag = match statement {
         ExtraStatement::Routine(statement) => return super::routine::execute(d, statement).await,
         ExtraStatement::Lesser(it) => return Box::pin(super::lesser::execute(d, it)).await,
+        ExtraStatement::Foreign(it) => Box::pin(super::foreign::execute(d, it)).await?,
         ExtraStatement::Trigger(statement) => super::trigger::execute(d, statement).await?,
         ExtraStatement::Rule(it) => Box::pin(super::rule::execute(d, it)).await?,
         ExtraStatement::Collation(it) => Box::pin(super::collation::execute(d, it)).await?,
@@ -194,6 +195,7 @@ fn must_be_kind(d: &DdlContext<'_>, name: &ObjectName, tag: &str) -> Result<()> 
     let (article, kind) = match tag {
         "ALTER VIEW" => ("a", "view"),
         "ALTER MATERIALIZED VIEW" => ("a", "materialized view"),
+        "ALTER FOREIGN TABLE" => ("a", "foreign table"),
         "ALTER INDEX" => ("an", "index"),
         _ => return Ok(()),
     };

@@ -55,6 +55,7 @@ pub(crate) mod events;
 mod exclusion;
 pub(crate) mod extension;
 pub mod extra;
+mod foreign;
 mod index;
 mod index_method;
 mod inheritance;
@@ -206,7 +207,6 @@ async fn run(statement: &Statement, d: &mut DdlContext<'_>) -> Result<String> {
         } => named_type::create_type(d, name, representation.as_ref()).await?,
         // Read by `extra`.
         Statement::AlterType(_) => return Err(Error::unsupported("this form of ALTER TYPE")),
-        Statement::CreateServer(_) => return Err(Error::unsupported("CREATE SERVER")),
 
         other => {
             let text = other.to_string();

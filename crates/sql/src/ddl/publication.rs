@@ -326,7 +326,7 @@ fn resolve_table(d: &DdlContext<'_>, name: &ObjectName) -> Result<(ObjectId, Str
         }
         Relation::Table(table) if d.catalog.is_temporary_schema(table.schema) => "temporary table",
         Relation::Table(table) if table.unlogged => "unlogged table",
-        Relation::Table(table) if table.materialized.is_none() => {
+        Relation::Table(table) if table.is_ordinary() => {
             return Ok((table.oid, format!("relation \"{name}\"")));
         }
         other => other.kind(),

@@ -1,6 +1,7 @@
 //! The actions of ALTER TABLE that `sqlparser`'s tree cannot say: identities, generation expressions, options.
 
 use super::create_table::{settle_generated, table_options};
+use super::foreign::table::change_options;
 use super::names::{ident, no_column, object_name};
 use super::rewrite::{self, NewValue};
 use super::view::quoted_ident;
@@ -34,6 +35,7 @@ pub(super) async fn apply(
             return change_column(d, table, position, change).await;
         }
         TableChange::Storage => return Ok(()),
+        TableChange::ForeignOptions(options) => change_options(&mut changed, None, options)?,
         TableChange::Attach(name, bound) => {
             return Box::pin(super::partition::attach_named(d, table, name, bound)).await;
         }
@@ -170,6 +172,10 @@ async fn change_column(
     let schema = schema_name(d.catalog, table.schema);
     match change {
         ColumnChange::Tuning => Ok(()),
+        ColumnChange::ForeignOptions(options) => {
+            change_options(&mut changed, Some(position), options)?;
+            d.put_table(changed).map(drop)
+        }
         ColumnChange::NameNotNull(name) => {
             super::not_null::rename(d, table, position, &ident(name)).await
         }

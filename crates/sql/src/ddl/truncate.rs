@@ -55,6 +55,10 @@ pub fn truncated_tables(d: &mut DdlContext<'_>, truncate: &ast::Truncate) -> Res
     for target in &truncate.table_names {
         let (schema, name) = object_name(d, &target.name)?;
         match d.require(schema.as_deref(), &name)? {
+            Relation::Table(table) if table.foreign.is_some() => {
+                return Err(Error::unsupported("TRUNCATE of a foreign table")
+                    .hint("Use DELETE, or dblink_exec with the name of its server."));
+            }
             Relation::Table(table) if table.materialized.is_none() => {
                 d.rights().require(table.object(), Privileges::TRUNCATE)?;
                 if table.partitioning.is_some() && syntax::is_only(&target.name) {

@@ -58,7 +58,7 @@ pub(super) enum Find {
     },
     /// By a query, whose first columns tell the rows.
     Query(AnalyzedQuery, RowIdentity),
-    /// By a query over a view, whose first columns are its rows.
+    /// By a query over a view or a foreign table, whose first columns are its rows. A foreign row has its key behind them.
     View(AnalyzedQuery),
     /// The row that a cursor stands on. Its key comes after the statement's parameters.
     Current(String),
@@ -199,13 +199,23 @@ pub(super) fn plan_one(
     if only {
         Mark::Only.put_on(&mut found);
     }
+    let is_stored = !target.is_view && target.remote.is_none();
     let identity =
-        (!target.is_view).then(|| RowIdentity::show(&target.codec, &shown, &mut found, &mut items));
-    for column in table.columns.iter().filter(|_| target.is_view) {
+        is_stored.then(|| RowIdentity::show(&target.codec, &shown, &mut found, &mut items));
+    for column in target
+        .live
+        .iter()
+        .map(|at| &table.columns[*at])
+        .filter(|_| !is_stored)
+    {
         let path = [&shown, &column.name].map(|name| ast::Ident::with_quote('"', name));
         items.push(ast::SelectItem::UnnamedExpr(ast::Expr::CompoundIdentifier(
             path.into(),
         )));
+    }
+    if target.remote.is_some() {
+        Mark::Target.put_on(&mut found);
+        RowIdentity::show(&target.codec, &shown, &mut found, &mut items);
     }
     let first = items.len();
     let mut sets = Vec::new();
@@ -266,7 +276,7 @@ pub(super) fn plan_one(
         None => None,
     };
     let mut needs_query = joined
-        || target.is_view
+        || !is_stored
         || target.routing.is_some() && family.is_none()
         || !left.is_empty()
         || statement
@@ -289,6 +299,9 @@ pub(super) fn plan_one(
     }
     let mut tables = Vec::new();
     let cursor = current_of(statement.selection);
+    if cursor.is_some() && target.remote.is_some() {
+        return Err(Error::unsupported("WHERE CURRENT OF on a foreign table"));
+    }
     if cursor.is_some() && (joined || !left.is_empty()) {
         return Err(Error::unsupported(
             "WHERE CURRENT OF beside other tables or subqueries",

@@ -286,6 +286,7 @@ impl Insert {
                 .await;
         }
         if let Some(conflict) = &self.conflict
+            && plan.target.remote.is_none()
             && (written.is_one_by_one || !conflict.can_look_ahead(plan, writer))
         {
             return conflict
@@ -314,7 +315,9 @@ impl Insert {
     ) -> Result<()> {
         let mut rows = std::mem::take(&mut written.waiting);
         written.waiting_bytes = 0;
-        if let Some(conflict) = &self.conflict {
+        if let Some(conflict) = &self.conflict
+            && plan.target.remote.is_none()
+        {
             return Box::pin(conflict.write_all(plan, writer, runtime, rows, params, written))
                 .await;
         }
@@ -322,7 +325,12 @@ impl Insert {
             Some(position) => serial::draw(&plan.target, position, &mut rows, writer.ctx).await,
             None => Ok(()),
         };
-        for row in writer.insert_all(&plan.target, rows).await? {
+        let inserted = match self.conflict {
+            // A foreign table has no index to name, so it is DO NOTHING.
+            Some(_) => Box::pin(writer.insert_foreign(&plan.target, rows, true)).await?,
+            None => writer.insert_all(&plan.target, rows).await?,
+        };
+        for row in inserted {
             plan.give(
                 &mut written.result,
                 Changed::inserted(&row),

@@ -139,6 +139,11 @@ pub(super) fn plan(
         None => (planner, name),
     };
     let table = super::target_table(planner, stored, Event::Update)?;
+    if table.foreign.is_some() {
+        let message = format!("cannot execute MERGE on relation \"{}\"", table.name);
+        return Err(Error::new(types::SqlState::FEATURE_NOT_SUPPORTED, message)
+            .detail("This operation is not supported for foreign tables."));
+    }
     if table.rules.iter().any(|it| it.is_enabled) {
         return Err(has_rules(&table.name));
     }

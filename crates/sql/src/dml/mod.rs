@@ -253,6 +253,10 @@ impl DmlPlan {
             .await?;
         let mut writer = Writer::new(&self.set, txn, ctx);
         writer.guard = self.guard.as_ref().map(|guard| (guard, runtime));
+        if let Some(remote) = &self.target.remote {
+            remote.must_allow(&format!("{}s", self.command.to_lowercase()), ctx)?;
+            writer.returns_rows = self.returned.is_some() || self.view_checks.is_some();
+        }
         if self.pruned.is_some() && ctx.parts.is_none() {
             writer.first_locks = Some(writer.txn.locks_asked());
         }

@@ -18,6 +18,7 @@ use super::writer::same_values;
 use crate::catalog::descriptor::{IndexKey, Table};
 use crate::context::StatementContext;
 use crate::direct::{Input, Scalar};
+use crate::foreign::RemoteTable;
 use crate::functions::session::next_value;
 use crate::query::coerce::CastContext;
 use crate::query::planner::Planner;
@@ -72,6 +73,8 @@ pub struct Prepared {
     pub place: Place,
     /// Its INSTEAD OF triggers do what is to be done.
     pub is_view: bool,
+    /// Of a foreign table.
+    pub(crate) remote: Option<Box<RemoteTable>>,
     /// Generated columns, checks or indexes call routines that need the session.
     pub waits: bool,
 }
@@ -88,6 +91,11 @@ fn needs_no_query<T>(compiled: Option<T>, what: &str) -> Result<T> {
 impl Prepared {
     pub fn new(planner: &Planner<'_>, table: &Arc<Table>) -> Result<Prepared> {
         let incoming = incoming_keys(planner, table)?;
+        let role = table
+            .foreign
+            .as_ref()
+            .map(|_| planner.target_rights().authority.role);
+        let remote = role.and_then(|role| RemoteTable::of(table, planner.catalog, role));
         let planner = &planner.for_definitions();
         let codec = Arc::new(TableCodec::new(table.clone())?);
         let schema = Planner::table_schema(table, &table.name)?;
@@ -223,6 +231,7 @@ impl Prepared {
         Ok(Prepared {
             waits: own.any(Scalar::waits) || domains.iter().any(|(_, rules)| rules.waits()),
             triggers: PreparedTrigger::all(planner, table)?,
+            remote: remote.map(Box::new),
             is_view: catalog.view(table.oid).is_some(),
             schema_name: catalog
                 .schema(table.schema)
@@ -312,6 +321,10 @@ impl Prepared {
             if old.is_none_or(|old| old[*position] != row[*position]) {
                 rules.check(&row[*position], ctx)?;
             }
+        }
+        // The constraints of a foreign table only say what its server enforces.
+        if self.remote.is_some() {
+            return Ok(());
         }
         for position in &self.not_null {
             if row[*position].is_null() {

@@ -16,6 +16,7 @@ mod early;
 mod entries;
 mod excluding;
 mod firing;
+mod foreign;
 mod inserting;
 mod load_keys;
 mod lookups;
@@ -101,6 +102,8 @@ pub struct Writer<'a> {
     pub(super) load_keys: LoadKeys,
     /// The number of the row at which [`Writer::insert_all`] has failed, if one row is to blame.
     pub(super) failed_row: Option<usize>,
+    /// The statement looks at the rows that it has written, so a foreign server must send them back.
+    pub(super) returns_rows: bool,
 }
 
 fn values_at(row: &[Datum], positions: &[usize]) -> Vec<Datum> {
@@ -152,6 +155,7 @@ impl<'a> Writer<'a> {
             first_locks: None,
             load_keys: LoadKeys::RowIds,
             failed_row: None,
+            returns_rows: false,
         }
     }
 

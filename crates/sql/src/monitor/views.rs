@@ -223,7 +223,8 @@ fn slow_statements(ctx: &StatementContext, mut slow: Vec<SlowStatement>) -> Vec<
 
 async fn tables(ctx: &StatementContext, report: &Report) -> Result<Vec<Row>> {
     let analysed = crate::statistics::store::all_analysed(&ctx.view.shards).await?;
-    let tables = Vec::from_iter(ctx.catalog.tables(ctx.settings.authority.database).cloned());
+    let tables = ctx.catalog.tables(ctx.settings.authority.database);
+    let tables = Vec::from_iter(tables.filter(|it| it.foreign.is_none()).cloned());
     let unknown = tables
         .iter()
         .filter(|it| !analysed.contains_key(&it.data_id));

@@ -103,6 +103,12 @@ pub fn pg_attribute(ctx: &Listing<'_>) -> Result<Vec<Row>> {
                 ("attinhcount", int4(parents)),
             ];
             more.extend(declared_type(column));
+            let options = table
+                .foreign
+                .as_ref()
+                .and_then(|it| it.column_options.get(&position))
+                .filter(|_| !column.dropped);
+            more.extend(options.map(|it| ("attfdwoptions", super::foreign::shown(it))));
             let written = column.written;
             more.extend(written.dimensions.map(|it| ("attndims", int4(it))));
             more.extend(written.collation.map(|it| ("attcollation", oid(it))));

@@ -55,5 +55,5 @@ pub fn of_sequences(ctx: &StatementContext) -> Result<Vec<Row>> {
 
 fn stored_tables(ctx: &StatementContext) -> impl Iterator<Item = &Arc<Table>> {
     let all = ctx.catalog.tables(ctx.settings.authority.database);
-    all.filter(|table| table.partitioning.is_none())
+    all.filter(|table| table.partitioning.is_none() && table.foreign.is_none())
 }

@@ -135,6 +135,7 @@ pub fn pg_description(ctx: &Listing<'_>) -> Result<Vec<Row>> {
 pub fn pg_depend(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_depend")?;
     super::belonging::dependencies(ctx, &mut out)?;
+    super::foreign::dependencies(ctx, &mut out)?;
     super::policies::dependencies(ctx, &mut out)?;
     super::user_types::dependencies(ctx, &mut out)?;
     super::routines::add_dependencies(ctx, &mut out)?;

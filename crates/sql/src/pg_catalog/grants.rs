@@ -91,11 +91,19 @@ pub fn complete(table: &VirtualTable, ctx: &StatementContext, mut rows: Vec<Row>
 /// Whether the role has anything to do with the schema, relation or column that a row is about. `None`: it is about none.
 fn is_visible<'r>(rights: &Rights<'_>, value: impl Fn(&str) -> Option<&'r str>) -> Option<bool> {
     let catalog = rights.catalog;
-    let schema = ["table_schema", "sequence_schema", "schema_name"]
-        .into_iter()
-        .find_map(&value)?;
+    let schema = [
+        "table_schema",
+        "foreign_table_schema",
+        "sequence_schema",
+        "schema_name",
+    ]
+    .into_iter()
+    .find_map(&value)?;
     let schema = catalog.schema_by_name(rights.authority.database, schema)?;
-    let object = match ["table_name", "sequence_name"].into_iter().find_map(&value) {
+    let object = match ["table_name", "foreign_table_name", "sequence_name"]
+        .into_iter()
+        .find_map(&value)
+    {
         Some(name) => catalog.object(catalog.relation_in(schema.oid, name)?.oid())?,
         None => schema.object(),
     };
@@ -122,7 +130,8 @@ pub fn pg_default_acl(ctx: &StatementContext) -> Result<Vec<Row>> {
                 ObjectKind::Sequence => 'S',
                 ObjectKind::Routine => 'f',
                 ObjectKind::Type => 'T',
-                ObjectKind::Schema | ObjectKind::Database => 'n',
+                ObjectKind::Schema => 'n',
+                ObjectKind::Database | ObjectKind::Wrapper | ObjectKind::Server => continue,
             };
             out.push(&[
                 ("oid", oid(entry.oid)),

@@ -54,7 +54,7 @@ pub fn schemata(ctx: &StatementContext) -> Result<Vec<Row>> {
 pub fn tables(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new(SCHEMA, "tables")?;
     let mut add =
-        |schema: &str, name: &str, view: bool, insertable: bool, of_type: Option<ObjectId>| {
+        |schema: &str, name: &str, kind: &str, insertable: bool, of_type: Option<ObjectId>| {
             let named = of_type.and_then(|it| ctx.catalog.named_type(it));
             out.push(&[
                 ("table_catalog", catalog_name(ctx)),
@@ -64,10 +64,8 @@ pub fn tables(ctx: &Listing<'_>) -> Result<Vec<Row>> {
                     "table_type",
                     text(if crate::catalog::temporary::is_temporary(schema) {
                         "LOCAL TEMPORARY"
-                    } else if view {
-                        "VIEW"
                     } else {
-                        "BASE TABLE"
+                        kind
                     }),
                 ),
                 ("is_insertable_into", yes_no(insertable)),
@@ -93,7 +91,7 @@ pub fn tables(ctx: &Listing<'_>) -> Result<Vec<Row>> {
         add(
             &schema_name(&ctx.catalog, table.schema),
             &table.name,
-            false,
+            table.foreign.as_ref().map_or("BASE TABLE", |_| "FOREIGN"),
             true,
             table.of_type,
         )?;
@@ -102,7 +100,7 @@ pub fn tables(ctx: &Listing<'_>) -> Result<Vec<Row>> {
         add(
             &schema_name(&ctx.catalog, view.schema),
             &view.name,
-            true,
+            "VIEW",
             updatable_columns(&ctx.catalog, view).contains(&true)
                 || is_replaced(view, Event::Insert, false),
             None,
@@ -112,7 +110,11 @@ pub fn tables(ctx: &Listing<'_>) -> Result<Vec<Row>> {
         add(
             definition.schema,
             definition.name,
-            definition.kind == 'v',
+            if definition.kind == 'v' {
+                "VIEW"
+            } else {
+                "BASE TABLE"
+            },
             false,
             None,
         )?;

@@ -38,6 +38,9 @@ pub fn class_of(kind: LesserKind) -> (u32, &'static str) {
         LesserKind::Configuration => (3602, "pg_ts_config"),
         LesserKind::Dictionary => (3600, "pg_ts_dict"),
         LesserKind::EventTrigger => (3466, "pg_event_trigger"),
+        LesserKind::Wrapper => (2328, "pg_foreign_data_wrapper"),
+        LesserKind::Server => (1417, "pg_foreign_server"),
+        LesserKind::UserMapping => (1418, "pg_user_mapping"),
     }
 }
 
@@ -351,13 +354,12 @@ pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Resu
                         .map_or((PG_TYPE, named), |it| (PG_CLASS, it))
                 }
             };
-            Some((class, id, 'n'))
+            Some((class, id, own.wrapper().map_or('n', |_| 'e')))
         });
-        let schema = (own.cast().is_none() && own.event_trigger().is_none()).then_some((
-            PG_NAMESPACE,
-            own.schema,
-            'n',
-        ));
+        let schema = own
+            .kind()
+            .has_schema()
+            .then_some((PG_NAMESPACE, own.schema, 'n'));
         let table = own.statistics().map(|it| (PG_CLASS, it.of_table, 'a'));
         for (class, id, kind) in needs.chain(schema).chain(table) {
             out.push(&[

@@ -14,6 +14,7 @@ pub mod expression_text;
 pub(crate) mod extension_functions;
 pub mod extension_names;
 pub mod extensions;
+mod foreign;
 pub(crate) mod function_names;
 pub(crate) mod grants;
 pub mod indexes;
@@ -116,7 +117,7 @@ impl VirtualTables {
 pub fn virtual_tables() -> Arc<VirtualTables> {
     static ALL: OnceLock<Arc<VirtualTables>> = OnceLock::new();
     ALL.get_or_init(|| {
-        let mut tables = definitions::build(COMPUTED);
+        let mut tables = definitions::build(&[COMPUTED, foreign::COMPUTED].concat());
         crate::cluster::tables().for_each(|table| tables.add(table));
         shard_views::tables().for_each(|table| tables.add(table));
         crate::backup::views::tables().for_each(|table| tables.add(table));

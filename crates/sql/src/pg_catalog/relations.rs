@@ -57,7 +57,7 @@ pub fn pg_class(ctx: &Listing<'_>) -> Result<Vec<Row>> {
             ("relowner", oid(table.owner)),
             (
                 "relam",
-                oid(if table.partitioning.is_some() {
+                oid(if table.partitioning.is_some() || table.foreign.is_some() {
                     0
                 } else {
                     HEAP
@@ -69,6 +69,7 @@ pub fn pg_class(ctx: &Listing<'_>) -> Result<Vec<Row>> {
                 character(match (&table.materialized, &table.partitioning) {
                     (Some(_), _) => 'm',
                     (_, Some(_)) => 'p',
+                    _ if table.foreign.is_some() => 'f',
                     _ => 'r',
                 }),
             ),
@@ -110,7 +111,10 @@ pub fn pg_class(ctx: &Listing<'_>) -> Result<Vec<Row>> {
             ),
             (
                 "relreplident",
-                character(table.streamed.identity.letter().into()),
+                character(match table.foreign {
+                    Some(_) => 'n',
+                    None => table.streamed.identity.letter().into(),
+                }),
             ),
             ("reloptions", options(&table.shown_options())),
         ])?;

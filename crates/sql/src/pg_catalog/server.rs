@@ -183,7 +183,7 @@ pub fn pg_settings(ctx: &StatementContext) -> Result<Vec<Row>> {
 
 pub fn pg_tables(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_tables")?;
-    for table in ctx.plain_tables() {
+    for table in ctx.plain_tables().filter(|it| it.foreign.is_none()) {
         out.push(&[
             ("schemaname", text(&schema_name(&ctx.catalog, table.schema))),
             ("tablename", text(&table.name)),

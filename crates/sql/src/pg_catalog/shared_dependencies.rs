@@ -4,12 +4,14 @@ use super::belonging::PG_PUBLICATION;
 use super::collations::PG_COLLATION;
 use super::definitions::RowBuilder;
 use super::extensions::PG_EXTENSION;
+use super::lesser::class_of;
 use super::policies::PG_POLICY;
 use super::relations::{PG_AUTHID, PG_CLASS, PG_DATABASE, PG_NAMESPACE, PG_TYPE};
 use super::routines::PG_PROC;
 use super::value::*;
 use crate::access::{Acl, Object, ObjectKind, PUBLIC, roles};
 use crate::catalog::descriptor::ObjectId;
+use crate::catalog::lesser::LesserKind;
 use crate::catalog::store::BOOTSTRAP_ROLE_OID;
 use crate::context::StatementContext;
 use std::collections::BTreeSet;
@@ -40,7 +42,10 @@ pub fn pg_shdepend(ctx: &StatementContext) -> Result<Vec<Row>> {
             ties.owner(at(PG_EXTENSION, it.oid), it.owner)?;
         }
         for it in database.lesser.iter().filter(|it| it.cast().is_none()) {
-            ties.owner(at(super::lesser::class_of(it.kind()).0, it.oid), it.owner)?;
+            match it.object(database.oid) {
+                Some(object) => ties.of_object(object)?,
+                None => ties.owner(at(class_of(it.kind()).0, it.oid), it.owner)?,
+            }
         }
         for policy in catalog
             .tables(database.oid)
@@ -69,6 +74,8 @@ impl Ties {
             ObjectKind::Relation | ObjectKind::Sequence => (object.database, PG_CLASS),
             ObjectKind::Type => (object.database, PG_TYPE),
             ObjectKind::Routine => (object.database, PG_PROC),
+            ObjectKind::Wrapper => (object.database, class_of(LesserKind::Wrapper).0),
+            ObjectKind::Server => (object.database, class_of(LesserKind::Server).0),
         };
         let address = (database, class, object.oid);
         self.owner(address, object.owner)?;

@@ -2,6 +2,7 @@
 
 use super::binder::{Binder, Bound};
 use super::errors::from_datafusion;
+use super::foreign_scan::ForeignData;
 use super::from::Factor;
 use super::in_order::{blocking_items, columns_needed};
 use super::names::{fold, object_name};
@@ -16,6 +17,7 @@ use super::virtual_table::VirtualData;
 use crate::catalog::Relation as CatalogRelation;
 use crate::catalog::descriptor::{Sequence, Table, View};
 use crate::catalog::xmin::{XMIN_ATTRIBUTE, mentions_xmin};
+use crate::foreign::RemoteTable;
 use crate::pg_catalog::VirtualTable;
 use datafusion::common::{Column, TableReference};
 use datafusion::datasource::provider_as_source;
@@ -170,11 +172,7 @@ impl Binder<'_> {
         if only && table.is_inherited() {
             Arc::make_mut(&mut table).inheritance.children.clear();
         }
-        let data = match keyed || self.shows_row_keys {
-            true => TableData::with_keys(table.clone()),
-            false => TableData::new(table.clone()),
-        };
-        let source = provider_as_source(Arc::new(data.with_definitions(self.planner)));
+        let source = self.source_of(&table, keyed);
         let known = self.known_columns(table.oid);
         let columns = table
             .live_columns()
@@ -206,6 +204,21 @@ impl Binder<'_> {
         let xmin = columns.filter(|it| it.attribute == XMIN_ATTRIBUTE);
         (self.xmin_columns).extend(xmin.filter_map(|it| it.value.expr.try_as_col().cloned()));
         Ok(factor)
+    }
+
+    fn source_of(&mut self, table: &Arc<Table>, keyed: bool) -> Arc<dyn TableSource> {
+        if let Some(remote) = RemoteTable::of(table, self.planner.catalog, self.permission.role()) {
+            if let Some(calls) = self.planner.surrounding.calls {
+                // Only such a statement can spool its rows to disk.
+                calls.lock().needs_session = true;
+            }
+            return provider_as_source(Arc::new(ForeignData::new(remote, keyed)));
+        }
+        let data = match keyed || self.shows_row_keys {
+            true => TableData::with_keys(table.clone()),
+            false => TableData::new(table.clone()),
+        };
+        provider_as_source(Arc::new(data.with_definitions(self.planner)))
     }
 
     fn sequence(

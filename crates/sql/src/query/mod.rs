@@ -75,6 +75,7 @@ pub(crate) mod expressions;
 pub(crate) mod extension_calls;
 pub(crate) mod facts;
 mod fallback;
+mod foreign_scan;
 pub(crate) mod formulas;
 pub(crate) mod frame_exclusion;
 mod from;

@@ -138,6 +138,11 @@ impl<'p> Permission<'p> {
         }
     }
 
+    /// Whose privileges count for the relations that are named here.
+    pub fn role(&self) -> ObjectId {
+        self.rights.authority.role
+    }
+
     /// Before the FROM clause of a query with these clauses. Returns what `locked` is to be afterwards.
     pub fn lock(&mut self, locks: &[ast::LockClause]) -> Option<Vec<String>> {
         if locks.is_empty() {

@@ -23,6 +23,7 @@ use crate::explain::profile::{Part, Profile};
 use crate::functions::Volatility;
 use crate::monitor::databases::Spills;
 use crate::response::{RowChunk, RowSet, RowSource};
+use crate::spool::Spool;
 use datafusion::common::ParamValues;
 use datafusion::common::metadata::ScalarAndMetadata;
 use datafusion::execution::memory_pool::MemoryPool;
@@ -254,6 +255,30 @@ impl Runtime {
 
     /// Starts a query in DataFusion and streams its rows. The query runs apart from the caller, and owns the snapshot.
     pub async fn execute_in_batches(
+        &self,
+        query: &AnalyzedQuery,
+        params: &[Datum],
+        context: StatementContext,
+    ) -> Result<RowSet> {
+        let is_foreign = |oid| {
+            context
+                .catalog
+                .table(oid)
+                .is_some_and(|it| it.foreign.is_some())
+        };
+        if !query.tables.iter().any(|(oid, _)| is_foreign(*oid)) {
+            return self.start_batches(query, params, context).await;
+        }
+        // The rows may be read after the remote transaction has ended, and its scans must not see what is done with them.
+        let set = self.start_batches(query, params, context.clone()).await?;
+        let rows = Box::pin(Spool::collect(set, self.kept_rows(), &context)).await?;
+        Ok(RowSet {
+            columns: query.columns.clone(),
+            rows,
+        })
+    }
+
+    async fn start_batches(
         &self,
         query: &AnalyzedQuery,
         params: &[Datum],

@@ -18,11 +18,12 @@ impl Binder<'_> {
         sample: &ast::TableSample,
     ) -> Result<Factor> {
         let table = self.table(name, alias, &[super::permission::Mark::Keys])?;
-        let stored = table
-            .names
-            .relations
-            .first()
-            .filter(|relation| relation.source.is_some());
+        let stored = table.names.relations.first().filter(|relation| {
+            relation
+                .source
+                .as_ref()
+                .is_some_and(|it| it.foreign.is_none())
+        });
         let (Some(relation), Some(quantity)) = (stored, &sample.quantity) else {
             return Err(Error::new(
                 SqlState::FEATURE_NOT_SUPPORTED,

@@ -78,6 +78,9 @@ impl Binder<'_> {
             match (found.next(), found.next()) {
                 (None, _) => {}
                 (Some(one), None) if has_own(one) => break,
+                (Some(one), None) if one.source.as_ref().is_some_and(|it| it.foreign.is_some()) => {
+                    return Err(Error::unsupported("the ctid of a foreign table"));
+                }
                 (Some(one), None) => {
                     // A key tells the values of its columns.
                     for column in &one.columns {

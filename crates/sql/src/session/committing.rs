@@ -124,6 +124,28 @@ impl Session {
     }
 
     async fn commit_checked(&mut self) -> Result<()> {
+        match self.shared.foreign.has_transactions() {
+            true => Box::pin(self.commit_with_foreign()).await,
+            false => self.commit_here().await,
+        }
+    }
+
+    /// Foreign servers commit first, when all that can be checked here has been.
+    async fn commit_with_foreign(&mut self) -> Result<()> {
+        let (mut limit, mut written) = (self.time_limit(), Vec::new());
+        let committed = match limit.run(self.shared.foreign.commit(&mut written)).await {
+            Ok(()) => self.commit_here().await,
+            Err(error) => {
+                // A COMMIT that was given up may have left its transaction open.
+                self.shared.foreign.close_all();
+                self.abort();
+                Err(error)
+            }
+        };
+        committed.map_err(|error| crate::foreign::partly_committed(error, &written))
+    }
+
+    async fn commit_here(&mut self) -> Result<()> {
         let Some(mut active) = self.active.take() else {
             return Ok(());
         };

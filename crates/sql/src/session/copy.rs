@@ -421,6 +421,11 @@ impl Session {
                 columns,
             } => {
                 let table = self.copy_table(schema.as_deref(), table)?;
+                if table.foreign.is_some() {
+                    let message = format!("cannot copy from foreign table \"{}\"", table.name);
+                    return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message)
+                        .hint("Try the COPY (SELECT ...) TO variant."));
+                }
                 let places = copy_columns(&table, columns)?;
                 let names: Vec<String> = places
                     .iter()

@@ -312,6 +312,7 @@ impl Session {
                     0 => self.shared.advisory.end_transaction(),
                     kept => self.shared.advisory.undo_to(kept),
                 }
+                self.shared.foreign.roll_back_to(active.savepoint_count());
                 if !active.has_savepoints() {
                     self.shared.own_id.end_transaction(false);
                 }
@@ -335,6 +336,7 @@ impl Session {
         self.shared.channel_requests.undo_to(0);
         self.shared.advisory.end_transaction();
         self.shared.exported.end_transaction();
+        (self.shared.foreign).end_transaction(|| self.instance.catalog.current());
         self.shared.own_id.end_transaction(committed);
         if !self.cursors.is_empty() {
             self.cursors.retain(|_, cursor| cursor.outlives(committed));
@@ -356,6 +358,7 @@ impl Drop for Session {
         self.shared.advisory.end_transaction();
         self.shared.advisory.unlock_all();
         self.shared.own_id.end_transaction(false);
+        self.shared.foreign.close_all();
         self.keep_channels(&[]);
         crate::streams::slots::Slots::end_session(&self.instance, &self.shared, self.pid);
         self.note_end();

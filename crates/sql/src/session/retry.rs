@@ -14,7 +14,8 @@
 //! - A commit at Sync. The session commits with Execute if the wire layer has seen that Sync is the next message,
 //!   as it is from nearly all drivers; else Execute has answered when the transaction ends.
 //! - CALL and DO once they have committed.
-//! - Statements that have failed to move a slot, sent a message that is not transactional, called dblink, or written a file.
+//! - Statements that have failed to move a slot, sent a message that is not transactional, called dblink, or written a file
+//!   or a foreign table.
 //! - COPY FROM STDIN once its data has begun to come.
 
 use super::Session;

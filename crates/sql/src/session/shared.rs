@@ -57,6 +57,7 @@ pub struct SessionShared {
     pub(crate) taken: Arc<crate::streams::taken::Taken>,
     /// Its statement has done what no rollback undoes and no second try may do again.
     pub(crate) is_unrepeatable: AtomicBool,
+    pub(crate) foreign: crate::foreign::Connections,
     /// See [`super::Session::forbid_writes`].
     pub(super) only_reads: AtomicBool,
     pub(crate) own_id: OwnId,
@@ -100,6 +101,7 @@ impl SessionShared {
             uses_slots: AtomicBool::new(false),
             taken: Arc::default(),
             is_unrepeatable: AtomicBool::new(false),
+            foreign: Default::default(),
             only_reads: AtomicBool::new(false),
             own_id: OwnId::default(),
             warnings: Mutex::default(),

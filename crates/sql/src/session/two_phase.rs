@@ -64,6 +64,8 @@ impl Session {
     fn refuse_what_needs_the_session(&mut self) -> Result<()> {
         let what = if self.cursors.values().any(|it| it.waits_to_be_held()) {
             "created a cursor WITH HOLD"
+        } else if self.shared.foreign.has_transactions() {
+            "operated on postgres_fdw foreign tables"
         } else if self.has_used_temporary()? {
             "operated on temporary objects"
         } else if self.shared.channel_requests.has_messages() {

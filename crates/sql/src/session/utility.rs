@@ -115,7 +115,8 @@ impl Session {
                 "SAVEPOINT"
             }
             Statement::Release(name) => {
-                self.block("RELEASE SAVEPOINT")?.release_savepoint(name)?;
+                self.block("RELEASE SAVEPOINT")?;
+                self.release_savepoint(name)?;
                 "RELEASE"
             }
             Statement::RollbackTo(name) => {
@@ -278,7 +279,18 @@ impl Session {
         };
         self.block("SAVEPOINT")?
             .set_savepoint(name.to_string(), mark);
+        self.shared.foreign.set_depth(self.savepoint_depth());
         Ok(())
+    }
+
+    pub(super) fn release_savepoint(&mut self, name: &str) -> Result<()> {
+        self.active_mut()?.release_savepoint(name)?;
+        self.shared.foreign.set_depth(self.savepoint_depth());
+        Ok(())
+    }
+
+    fn savepoint_depth(&self) -> usize {
+        self.active.as_ref().map_or(0, |it| it.savepoint_count())
     }
 
     pub(super) fn rollback_to_savepoint(&mut self, name: &str) -> Result<()> {
@@ -287,6 +299,7 @@ impl Session {
             .rollback_to_savepoint(name)?;
         self.shared
             .with_settings(|current| current.undo_to(&mark.settings));
+        self.shared.foreign.roll_back_to(self.savepoint_depth());
         self.shared.advisory.undo_to(mark.locks);
         self.portals.undo_to(mark.portals);
         self.shared.channel_requests.undo_to(mark.channel_requests);

@@ -55,12 +55,12 @@ impl Taken {
         }
     }
 
-    /// Before a call of dblink. 40001 if it may have been made already.
+    /// Before a call of dblink, or a change of a foreign table. 40001 if it may have been made already.
     pub fn note_remote(&self) -> Result<()> {
         if self.repeats_remote.load(Relaxed) {
             let message = "could not serialize access due to concurrent update";
             return Err(Error::new(SqlState::SERIALIZATION_FAILURE, message)
-                .detail("The statement would have to repeat a call of dblink."));
+                .detail("The statement would have to repeat a call of dblink or a change of a foreign table."));
         }
         self.remote_count
             .store(self.count.fetch_add(1, Relaxed) + 1, Relaxed);

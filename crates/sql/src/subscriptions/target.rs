@@ -225,7 +225,7 @@ pub(crate) fn table_named(
     name: &str,
 ) -> Result<Arc<Table>> {
     match relation_named(catalog, database, schema, name) {
-        Some(Relation::Table(table)) if table.materialized.is_none() => Ok(table),
+        Some(Relation::Table(table)) if table.is_ordinary() => Ok(table),
         Some(_) => Err(Error::new(
             SqlState::WRONG_OBJECT_TYPE,
             format!("cannot use relation \"{schema}.{name}\" as logical replication target"),

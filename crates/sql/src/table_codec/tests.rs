@@ -59,6 +59,7 @@ fn table() -> Table {
         unlogged: false,
         on_commit: None,
         materialized: None,
+        foreign: None,
         clustered_on: None,
         triggers_disabled: false,
         triggers: Vec::new(),

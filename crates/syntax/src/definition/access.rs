@@ -67,6 +67,8 @@ pub enum GrantedKind {
     Function,
     Procedure,
     Routine,
+    Wrapper,
+    Server,
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -14,9 +14,6 @@ impl Parser<'_> {
         let TokenKind::Keyword(keyword) = self.peek().kind else {
             return Err(self.unexpected());
         };
-        if keyword == K::User && self.is(1, K::Mapping) {
-            return Err(foreign::refuse(self, foreign::ALTER));
-        }
         if self.eat_all(&[K::Default, K::Privileges]) {
             return self.default_privileges();
         }

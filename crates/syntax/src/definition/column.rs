@@ -27,7 +27,10 @@ impl Parser<'_> {
         }
         let data_type = self.data_type()?;
         while self.column_storage()? {}
-        self.column_of_type(name, data_type)
+        let foreign = self.options_of_column()?;
+        let mut column = self.column_of_type(name, data_type)?;
+        column.options.extend(foreign);
+        Ok(column)
     }
 
     /// `STORAGE mode` or `COMPRESSION method`, if one comes next.

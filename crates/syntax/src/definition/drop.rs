@@ -37,7 +37,7 @@ impl Parser<'_> {
             K::Owned => return self.drop_owned(),
             K::Policy => return self.drop_policy(),
             K::Publication => return self.drop_publication(),
-            K::User if !self.is(1, K::Mapping) => ObjectType::User,
+            K::User => ObjectType::User,
             K::Extension => return self.drop_extension(),
             _ => return Err(foreign::refuse(self, foreign::DROP)),
         };

@@ -12,6 +12,7 @@ pub enum ExtraStatement {
     Rule(Box<crate::rule::RuleStatement>),
     Collation(Box<crate::collation::CollationStatement>),
     Lesser(Box<crate::lesser::LesserStatement>),
+    Foreign(Box<crate::foreign_data::ForeignStatement>),
     Publication(Box<crate::publication::PublicationStatement>),
     CreateSequence {
         name: ObjectName,

@@ -19,20 +19,17 @@ const KINDS: &[(&str, Verbs)] = &[
     ("conversion", CREATE | ALTER | DROP | COMMENT),
     ("default conversion", CREATE),
     ("foreign data wrapper", CREATE | ALTER | DROP | COMMENT),
-    ("foreign table", CREATE | ALTER | DROP | COMMENT),
     ("language", DROP | COMMENT),
     ("large object", COMMENT),
     ("operator class", CREATE | ALTER | DROP | COMMENT),
     ("operator family", CREATE | ALTER | DROP | COMMENT),
     ("procedural language", DROP | COMMENT),
-    ("server", CREATE | ALTER | DROP | COMMENT),
     ("subscription", COMMENT),
     ("tablespace", CREATE | ALTER | DROP | COMMENT),
     ("text search parser", CREATE | ALTER | DROP | COMMENT),
     ("text search template", CREATE | ALTER | DROP | COMMENT),
     ("transform", REPLACE | CREATE | DROP | COMMENT),
     ("type", CREATE | ALTER),
-    ("user mapping", CREATE | ALTER | DROP),
 ];
 
 /// The error for what comes next after a verb: its name if PostgreSQL has it there.

@@ -220,20 +220,21 @@ impl Parser<'_> {
                 GrantedObjects::AllInSchemas(self.list(Self::column_id)?),
             ));
         }
+        if self.eat(K::Foreign) {
+            let kind = match self.eat(K::Server) {
+                true => GrantedKind::Server,
+                false => self
+                    .expect_all(&[K::Data, K::Wrapper])
+                    .map(|()| GrantedKind::Wrapper)?,
+            };
+            return Ok((kind, GrantedObjects::Named(self.qualified_names()?)));
+        }
         // A table may have the name of a kind.
         let is_name = self.is(1, K::To)
             || self.is(1, K::From)
             || self.is(1, Symbol::Comma)
             || self.is(1, Symbol::Dot);
-        if !is_name
-            && self.at_any(&[
-                K::Foreign,
-                K::Language,
-                K::Large,
-                K::Parameter,
-                K::Tablespace,
-            ])
-        {
+        if !is_name && self.at_any(&[K::Language, K::Large, K::Parameter, K::Tablespace]) {
             let what = self.token_text(self.peek()).to_ascii_uppercase();
             return Err(Error::unsupported(format!("GRANT on {what}")));
         }

@@ -1,4 +1,4 @@
-//! CREATE, ALTER, DROP and COMMENT ON of operators, casts, extended statistics, event triggers, and configurations and dictionaries of text search.
+//! CREATE, ALTER, DROP and COMMENT ON of operators, casts, extended statistics, event triggers, foreign servers, and configurations and dictionaries of text search.
 
 use super::routine::RoutineName;
 use super::unkept::Unkept;
@@ -20,6 +20,9 @@ pub enum LesserKind {
     Configuration,
     Dictionary,
     EventTrigger,
+    Wrapper,
+    Server,
+    UserMapping,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -80,6 +83,11 @@ pub enum LesserChange {
     /// Of its name, its schema or its owner.
     Place(TypeChange),
     Options(Options),
+    Server {
+        /// `Some(None)` is `VERSION NULL`.
+        version: Option<Option<String>>,
+        options: Vec<super::foreign_data::OptionChange>,
+    },
     /// ENABLE or DISABLE, by the letter of `evtenabled`.
     Enabled(char),
     /// SET STATISTICS; -1 is the default.
@@ -127,6 +135,12 @@ impl LesserStatement {
 }
 
 impl LesserKind {
+    /// Whether its objects are in a schema.
+    pub fn has_schema(self) -> bool {
+        use LesserKind::*;
+        matches!(self, Operator | Statistics | Configuration | Dictionary)
+    }
+
     /// As statements have it.
     pub fn words(self) -> &'static str {
         match self {
@@ -136,6 +150,9 @@ impl LesserKind {
             LesserKind::Configuration => "TEXT SEARCH CONFIGURATION",
             LesserKind::Dictionary => "TEXT SEARCH DICTIONARY",
             LesserKind::EventTrigger => "EVENT TRIGGER",
+            LesserKind::Wrapper => "FOREIGN DATA WRAPPER",
+            LesserKind::Server => "SERVER",
+            LesserKind::UserMapping => "USER MAPPING",
         }
     }
 
@@ -148,6 +165,9 @@ impl LesserKind {
             LesserKind::Configuration => "text search configuration",
             LesserKind::Dictionary => "text search dictionary",
             LesserKind::EventTrigger => "event trigger",
+            LesserKind::Wrapper => "foreign-data wrapper",
+            LesserKind::Server => "server",
+            LesserKind::UserMapping => "user mapping",
         }
     }
 }
@@ -213,6 +233,8 @@ impl Parser<'_> {
             LesserKind::Configuration
         } else if is_search && self.is(2, K::Dictionary) {
             LesserKind::Dictionary
+        } else if self.at(K::Server) && verb != K::Create {
+            LesserKind::Server
         } else if self.at(K::Event) && self.is(1, K::Trigger) {
             LesserKind::EventTrigger
         } else {
@@ -374,6 +396,7 @@ impl Parser<'_> {
 
     fn lesser_change(&mut self, kind: LesserKind) -> Result<LesserChange> {
         Ok(match kind {
+            LesserKind::Server => self.server_change()?,
             LesserKind::EventTrigger => self.event_trigger_change()?,
             LesserKind::Operator if self.at(K::Rename) => return Err(self.unexpected()),
             LesserKind::Operator if self.is(1, Symbol::LeftParen) && self.eat(K::Set) => {

@@ -16,6 +16,7 @@ mod event_trigger;
 mod exclusion;
 mod extra;
 mod foreign;
+pub mod foreign_data;
 mod grant;
 mod index;
 pub mod lesser;
@@ -111,7 +112,7 @@ impl Parser<'_> {
                 self.next();
                 self.create_database()
             }
-            K::Role | K::Group | K::User if !(keyword == K::User && self.is(1, K::Mapping)) => {
+            K::Role | K::Group | K::User => {
                 self.next();
                 self.create_role(keyword == K::User)
             }

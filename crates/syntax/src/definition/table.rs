@@ -142,7 +142,7 @@ impl Parser<'_> {
         })
     }
 
-    fn elements(&mut self, table: &mut CreateTable) -> Result<()> {
+    pub(super) fn elements(&mut self, table: &mut CreateTable) -> Result<()> {
         self.expect(Symbol::LeftParen)?;
         if self.eat(Symbol::RightParen) {
             return Ok(());

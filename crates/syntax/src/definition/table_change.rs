@@ -1,5 +1,6 @@
 //! The actions of ALTER TABLE that `sqlparser`'s tree cannot say.
 
+use super::foreign_data::OptionChange;
 use super::sequence::SequenceParts;
 use super::unkept::Unkept;
 use crate::keywords::Keyword as K;
@@ -37,6 +38,7 @@ pub enum TableChange {
     /// `None`: SET WITHOUT CLUSTER.
     ClusterOn(Option<Ident>),
     ResetOptions(Vec<SqlOption>),
+    ForeignOptions(Vec<OptionChange>),
     /// Asks for what is so anyway: the default tablespace, no object ids.
     Storage,
 }
@@ -63,6 +65,7 @@ pub enum ColumnChange {
     },
     /// Behind the SET NOT NULL that `ADD CONSTRAINT name NOT NULL column` stands for.
     NameNotNull(Ident),
+    ForeignOptions(Vec<OptionChange>),
     /// Statistics target, storage, compression, planner's options. They change nothing here.
     Tuning,
 }
@@ -114,6 +117,8 @@ impl Parser<'_> {
             TableChange::Inherit(self.qualified_name()?)
         } else if self.eat_all(&[K::No, K::Inherit]) {
             TableChange::NoInherit(self.qualified_name()?)
+        } else if self.at(K::Options) {
+            TableChange::ForeignOptions(self.option_changes()?)
         } else if self.eat(K::Reset) {
             TableChange::ResetOptions(self.storage_options()?)
         } else {
@@ -149,6 +154,8 @@ impl Parser<'_> {
             || self.at(K::Set) && OF_IDENTITY.iter().any(|word| self.is(1, *word))
         {
             self.set_identity()?
+        } else if self.at(K::Options) {
+            ColumnChange::ForeignOptions(self.option_changes()?)
         } else if self.column_tuning()? {
             ColumnChange::Tuning
         } else {

@@ -59,6 +59,10 @@ pub(super) async fn change_privileges(
     for target in found {
         let oid = match target {
             Target::Stored(oid) => oid,
+            Target::Lesser(oid) => {
+                request.on_lesser(d, oid).await?;
+                continue;
+            }
             Target::BuiltIn(name, open) if request.changes_built_in(kind, open) => {
                 return Err(Error::unsupported(format!(
                     "changing the privileges on the built-in object {name}"
@@ -154,6 +158,17 @@ impl<'s> Request<'s> {
             true => self.grantees.contains(&PUBLIC) && wanted.has_any(open),
             false => !(wanted - open).is_empty(),
         }
+    }
+
+    async fn on_lesser(&self, d: &mut DdlContext<'_>, oid: ObjectId) -> Result<()> {
+        d.lock_lists().await?;
+        let mut own = d.catalog.lesser(oid).cloned().ok_or_else(|| gone(oid))?;
+        let object = own.object(d.database).ok_or_else(|| gone(oid))?;
+        let changed = self.on_object(d, object)?;
+        if let Some(grants) = own.grants_mut() {
+            *grants = changed;
+        }
+        crate::ddl::lesser::put(d, own)
     }
 
     fn on_object(&self, d: &mut DdlContext<'_>, object: Object<'_>) -> Result<Grants> {

@@ -14,9 +14,10 @@ use syntax::Statement;
 use types::{Error, Result, SqlState};
 
 /// Nouns of objects; those first that may depend on the later ones.
-const DROP_ORDER: [&str; 9] = [
+const DROP_ORDER: [&str; 10] = [
     "materialized view",
     "view",
+    "foreign table",
     "table",
     "sequence",
     "aggregate",
@@ -132,6 +133,7 @@ pub(super) async fn drop_owned(
     let is_owned = |object: &Object<'_>| roles.contains(&object.owner);
     for role in &roles {
         forget_in_objects(d, *role).await?;
+        forget_in_lesser(d, *role).await?;
         forget_in_roles(d, *role).await?;
     }
     crate::ddl::sagas::hand_over(d, d.database, |owner| roles.contains(&owner), None).await?;
@@ -240,6 +242,26 @@ async fn forget_in_objects(d: &mut DdlContext<'_>, role: ObjectId) -> Result<()>
         d.put_table(table)?;
     }
     Ok(())
+}
+
+/// Takes a role out of the privileges on servers and wrappers.
+async fn forget_in_lesser(d: &mut DdlContext<'_>, role: ObjectId) -> Result<()> {
+    let all = d.catalog.lesser_objects(d.database).iter();
+    if !all
+        .filter_map(|it| it.object(d.database))
+        .any(|it| it.grants.names(role))
+    {
+        return Ok(());
+    }
+    let mut database = (*d.lock_lists().await?).clone();
+    for own in database.lesser.iter_mut().filter(|it| it.owner != role) {
+        let owner = own.owner;
+        if let Some(acl) = own.grants_mut().and_then(|it| it.acl.as_mut()) {
+            grant::revoke_all(&d.rights(), owner, acl, role)?;
+            acl.0.retain(|item| item.grantor != role);
+        }
+    }
+    d.put(Descriptor::Database(database))
 }
 
 /// Takes a role out of default privileges, and ends the memberships that it has granted.

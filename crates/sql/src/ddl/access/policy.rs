@@ -24,7 +24,7 @@ pub(super) async fn change_policy(
         return Ok("DROP POLICY");
     }
     let table = match d.require(schema.as_deref(), &relation)? {
-        Relation::Table(table) if table.materialized.is_none() => table,
+        Relation::Table(table) if table.is_ordinary() => table,
         _ => return Err(wrong_kind(&relation, "a table")),
     };
     d.owned(table.oid)?;

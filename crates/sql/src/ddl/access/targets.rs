@@ -3,6 +3,7 @@
 use crate::access::{ObjectKind, PUBLIC, Privileges};
 use crate::catalog::Relation;
 use crate::catalog::descriptor::ObjectId;
+use crate::catalog::lesser::LesserKind;
 use crate::ddl::context::{DdlContext, is_built_in_schema, wrong_kind};
 use crate::ddl::names::{ident, object_name, simple_name};
 use crate::ddl::{built_in, named_type, namespace};
@@ -14,6 +15,8 @@ use types::{Error, Result, SqlState};
 
 pub(super) enum Target {
     Stored(ObjectId),
+    /// A server or a wrapper.
+    Lesser(ObjectId),
     /// It has no descriptor; all roles have these privileges on it.
     BuiltIn(String, Privileges),
 }
@@ -25,6 +28,8 @@ pub(super) fn object_kind(kind: GrantedKind) -> ObjectKind {
         GrantedKind::Schema => ObjectKind::Schema,
         GrantedKind::Database => ObjectKind::Database,
         GrantedKind::Type => ObjectKind::Type,
+        GrantedKind::Wrapper => ObjectKind::Wrapper,
+        GrantedKind::Server => ObjectKind::Server,
         GrantedKind::Function | GrantedKind::Procedure | GrantedKind::Routine => {
             ObjectKind::Routine
         }
@@ -75,7 +80,16 @@ pub(super) fn find(
 }
 
 fn named(d: &DdlContext<'_>, kind: GrantedKind, name: &ObjectName) -> Result<Target> {
+    let lesser = |kind| {
+        Ok(Target::Lesser(
+            d.catalog
+                .foreign_object(d.database, kind, &simple_name(name)?)?
+                .oid,
+        ))
+    };
     Ok(Target::Stored(match kind {
+        GrantedKind::Wrapper => return lesser(LesserKind::Wrapper),
+        GrantedKind::Server => return lesser(LesserKind::Server),
         GrantedKind::Database => {
             let name = simple_name(name)?;
             d.catalog

@@ -129,6 +129,9 @@ pub(in crate::ddl) async fn define_column(
     for option in &definition.options {
         match &option.option {
             ColumnOption::Null => null = true,
+            ColumnOption::Options(given) => {
+                crate::ddl::foreign::table::add_column_options(table, position, given)?
+            }
             ColumnOption::NotNull => {
                 not_null::set(&mut table.columns[position], option.name.as_ref())
             }

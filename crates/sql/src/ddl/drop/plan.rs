@@ -49,6 +49,25 @@ impl Plan {
             .try_for_each(|member| self.depend_on_one(d, member))
     }
 
+    /// Adds the foreign tables of a server, as dependent on `what`.
+    pub fn add_foreign_tables(
+        &mut self,
+        d: &DdlContext<'_>,
+        server: ObjectId,
+        what: &str,
+    ) -> Result<()> {
+        for table in d.catalog.tables(d.database) {
+            if table.foreign.as_ref().is_some_and(|it| it.server == server)
+                && self.tables.insert(table.oid)
+            {
+                let name = shown(d, table.schema, &table.name, table.oid);
+                self.add_dependent(format!("foreign table {name}"), what);
+                self.depend_on_table(d, table)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Adds those of an extension, but for its schema, as if the statement had named them.
     pub fn add_members(&mut self, d: &DdlContext<'_>, members: &[Member]) -> Result<()> {
         let ids = || members.iter().map(|it| it.object);

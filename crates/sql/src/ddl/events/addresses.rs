@@ -88,6 +88,7 @@ impl Address {
     fn column(&self, position: usize, name: &str) -> Address {
         let kind = match self.kind {
             "table" => "table column",
+            "foreign table" => "foreign table column",
             "view" => "view column",
             _ => "materialized view column",
         };
@@ -335,6 +336,21 @@ fn of_lesser(catalog: &Catalog, database: ObjectId, lesser: &Lesser) -> Address 
                 identity: format!("({source} AS {target})"),
                 path: vec![source],
                 arguments: vec![target],
+                ..own
+            }
+        }
+        Definition::Wrapper(wrapper) => own.part_of(Some(wrapper.of_extension)),
+        Definition::Server(_) => own,
+        Definition::UserMapping(mapping) => {
+            let (user, server) = (
+                catalog.mapped_user(lesser.owner),
+                catalog.foreign_name(mapping.server),
+            );
+            Address {
+                name: None,
+                identity: format!("{} on server {server}", quote_ident(&user)),
+                path: vec![user],
+                arguments: vec![server.into()],
                 ..own
             }
         }

@@ -155,6 +155,12 @@ impl Comparison<'_> {
             (row[3], row[4], row[7]) = (text(tag), text(kind), Datum::Bool(false));
             return vec![row];
         }
+        if tag == "IMPORT FOREIGN SCHEMA" {
+            let tables = self.made().filter(|it| it.kind == "foreign table");
+            return tables
+                .map(|it| command("CREATE FOREIGN TABLE", it))
+                .collect();
+        }
         let Some(main) = self.main_object(relation) else {
             return Vec::new();
         };

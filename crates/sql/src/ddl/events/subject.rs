@@ -3,6 +3,7 @@
 use sqlparser::ast::{self, CommentObject, ObjectName, ObjectType};
 use syntax::access::{AccessStatement, GrantedKind, PolicyChange};
 use syntax::collation::CollationStatement;
+use syntax::foreign_data::ForeignStatement;
 use syntax::lesser::LesserKind;
 use syntax::publication::{PublicationChange, PublicationStatement};
 use syntax::rule::RuleChange;
@@ -93,6 +94,10 @@ fn of_extra(statement: &ExtraStatement) -> Option<Subject> {
         E::Access(statement) => return of_access(statement),
         E::Lesser(statement) if statement.kind == LesserKind::EventTrigger => return None,
         E::Lesser(statement) => tagged(statement.tag()),
+        E::Foreign(statement) => match &**statement {
+            ForeignStatement::DropTables { names, .. } => naming(statement.tag(), names),
+            _ => tagged(statement.tag()),
+        },
         E::Trigger(statement) => match &statement.change {
             TriggerChange::Create(_) => tagged("CREATE TRIGGER"),
             TriggerChange::Amend(amendment) => amending(amendment, "TRIGGER"),
@@ -182,6 +187,8 @@ fn of_access(statement: &AccessStatement) -> Option<Subject> {
             GrantedKind::Function => "FUNCTION",
             GrantedKind::Procedure => "PROCEDURE",
             GrantedKind::Routine => "ROUTINE",
+            GrantedKind::Wrapper => "FOREIGN DATA WRAPPER",
+            GrantedKind::Server => "FOREIGN SERVER",
             GrantedKind::Database => return None,
         };
         Some(Subject {

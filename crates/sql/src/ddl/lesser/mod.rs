@@ -12,6 +12,7 @@ use super::names::{ident, object_name};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{Descriptor, ObjectId};
 use crate::catalog::lesser::{Definition, Lesser, LesserKind};
+use crate::foreign::options::Place;
 use crate::pg_catalog::relations::schema_name;
 use sqlparser::ast::{DataType, ObjectName};
 use syntax::TypeChange;
@@ -101,7 +102,10 @@ pub(super) async fn execute(d: &mut DdlContext<'_>, statement: &LesserStatement)
 
 /// Whether other definitions can rely on an object of this kind.
 pub(super) fn may_be_needed(kind: LesserKind) -> bool {
-    !matches!(kind, LesserKind::Statistics | LesserKind::EventTrigger)
+    !matches!(
+        kind,
+        LesserKind::Statistics | LesserKind::EventTrigger | LesserKind::UserMapping
+    )
 }
 
 /// REASSIGN OWNED, or without a new owner DROP OWNED.
@@ -124,18 +128,36 @@ pub(super) async fn hand_over(
     d.lock_database(d.database).await?;
     let theirs = theirs(d);
     match to {
+        // A user mapping stays with its role.
         Some(owner) => theirs
             .into_iter()
-            .try_for_each(|own| put(d, Lesser { owner, ..own })),
+            .filter(|it| it.user_mapping().is_none())
+            .try_for_each(|mut own| {
+                own.change_owner(owner);
+                put(d, own)
+            }),
+        // A wrapper goes only with its extension.
+        None if theirs.iter().any(|it| it.wrapper().is_some()) => {
+            Err(Error::unsupported("DROP OWNED of a foreign-data wrapper")
+                .hint("Drop its extension, or use REASSIGN OWNED."))
+        }
         None => drop_all(d, &theirs, cascade).await,
     }
 }
 
 /// Lines for the detail of DROP ROLE's refusal.
 pub(super) fn owned_by(catalog: &Catalog, role: ObjectId) -> impl Iterator<Item = String> {
-    let all = catalog.databases().flat_map(|it| &it.lesser);
-    all.filter(move |it| it.owner == role && it.cast().is_none())
-        .map(move |it| format!("owner of {}", catalog.lesser_described(&[], it)))
+    let all = catalog
+        .databases()
+        .flat_map(|it| it.lesser.iter().map(|own| (it.oid, own)));
+    all.filter_map(move |(database, it)| {
+        let tie = match it.object(database) {
+            _ if it.owner == role && it.cast().is_none() => "owner of",
+            Some(object) if object.grants.names(role) => "privileges for",
+            _ => return None,
+        };
+        Some(format!("{tie} {}", catalog.lesser_described(&[], it)))
+    })
 }
 
 /// Changes the list of the current database.
@@ -164,7 +186,7 @@ impl Plan {
     }
 }
 
-async fn drop_all(d: &mut DdlContext<'_>, all: &[Lesser], cascade: bool) -> Result<()> {
+pub(super) async fn drop_all(d: &mut DdlContext<'_>, all: &[Lesser], cascade: bool) -> Result<()> {
     let mut plan = Plan::default();
     plan.lesser.extend(all.iter().map(|own| own.oid));
     let what = all.first().map(|own| described(d, own)).unwrap_or_default();
@@ -178,9 +200,22 @@ async fn alter(d: &mut DdlContext<'_>, mut own: Lesser, change: &LesserChange) -
             own.schema = lasting_schema(d, Some(&ident(schema))).await?;
         }
         (LesserChange::Place(TypeChange::SetOwner(role)), _) => {
-            own.owner = super::namespace::role_of(d, &sqlparser::ast::Owner::Ident(role.clone()))?;
+            let role = sqlparser::ast::Owner::Ident(role.clone());
+            own.change_owner(super::namespace::role_of(d, &role)?);
             d.rights().must_become(own.owner)?;
             event_trigger::check_owner(d, &own)?;
+            super::foreign::check_owner(d, &own)?;
+        }
+        (LesserChange::Server { version, options }, Definition::Server(server)) => {
+            if let Some(version) = version {
+                server.version.clone_from(version);
+            }
+            crate::foreign::options::change(
+                &mut server.options,
+                options,
+                Place::Server,
+                d.is_superuser(),
+            )?;
         }
         (LesserChange::Enabled(letter), Definition::EventTrigger(trigger)) => {
             trigger.enabled = *letter;
@@ -226,7 +261,7 @@ async fn lasting_schema(d: &mut DdlContext<'_>, name: Option<&str>) -> Result<Ob
 }
 
 /// Adds an object or replaces it. The caller has locked the database.
-fn put(d: &mut DdlContext<'_>, own: Lesser) -> Result<()> {
+pub(super) fn put(d: &mut DdlContext<'_>, own: Lesser) -> Result<()> {
     let database = d.catalog.database(d.database);
     let mut database = (**database.ok_or_else(|| super::context::gone(d.database))?).clone();
     if database.lesser.iter().any(|other| own.clashes_with(other)) {
@@ -253,7 +288,7 @@ fn taken(d: &DdlContext<'_>, own: &Lesser) -> Error {
             SqlState::UNIQUE_VIOLATION,
             format!("{noun} \"{name}\" already exists"),
         ),
-        _ if is_new || own.event_trigger().is_some() => (
+        _ if is_new || !own.kind().has_schema() => (
             SqlState::DUPLICATE_OBJECT,
             format!("{noun} \"{name}\" already exists"),
         ),
@@ -289,6 +324,9 @@ fn owned(d: &DdlContext<'_>, kind: LesserKind, name: &LesserName) -> Result<Less
         LesserName::Cast(source, target) => return cast::owned(d, [source, target]),
         LesserName::Plain(name) if kind == LesserKind::EventTrigger => {
             return event_trigger::owned(d, name);
+        }
+        LesserName::Plain(name) if kind == LesserKind::Server => {
+            return super::foreign::owned_server(d, &super::names::simple_name(name)?);
         }
         LesserName::Plain(name) => (name, Vec::new()),
         LesserName::Operator(name, left, right) => {

@@ -157,6 +157,7 @@ impl OfRoutines {
                 (None, None) => return Ok(found),
             };
             found.callers.add_users(d, oid, None, &what, plan)?;
+            plan.add_foreign_tables(d, oid, &what)?;
             for (table, replicated) in d.catalog.replicated_tables(d.database) {
                 let columns = replicated.columns.iter();
                 let columns = columns.map(|(at, it)| (Some(&table.columns[*at].name), it.rule));

@@ -79,14 +79,25 @@ impl Change {
             }
             Find::View(query) => {
                 let mut rows = Rows::of(query, params, writer.ctx, writer.txn, runtime).await?;
+                let mut changed = txn::KeySet::default();
                 while let Some(row) = rows.next().await? {
-                    let old = row[..plan.target.live.len()].to_vec();
+                    let old = plan.target.row_of_live(&row);
+                    let key = match (&plan.target.remote, row.get(plan.target.live.len())) {
+                        // A join may find a row several times.
+                        (Some(_), Some(Datum::Bytea(key)))
+                            if !changed.insert(key, writer.txn)? =>
+                        {
+                            continue;
+                        }
+                        (Some(_), Some(Datum::Bytea(key))) => key.clone(),
+                        _ => Key::new(),
+                    };
                     self.apply(
                         plan,
                         &self.sets,
                         writer,
                         runtime,
-                        &Key::new(),
+                        &key,
                         old,
                         None,
                         &row,
@@ -487,7 +498,11 @@ impl Change {
             {
                 return Ok(true);
             }
-            if !plan.target.is_view {
+            if plan.target.remote.is_some() {
+                if !Box::pin(writer.delete_foreign(&plan.target, key, &old)).await? {
+                    return Ok(true);
+                }
+            } else if !plan.target.is_view {
                 writer.delete(&plan.target, key, &old).await?;
             }
             plan.give(result, Changed::deleted(&old), joined, params, writer)
@@ -539,6 +554,13 @@ impl Change {
         }
         let row = match plan.target.is_view {
             true => new,
+            false if plan.target.remote.is_some() => {
+                let set = self.updated();
+                match Box::pin(writer.update_foreign(&plan.target, key, &set, &old, new)).await? {
+                    Some(row) => row,
+                    None => return Ok(true),
+                }
+            }
             false => writer.update(&plan.target, key, &old, new).await?.1,
         };
         plan.give(result, Changed::updated(&old, &row), joined, params, writer)

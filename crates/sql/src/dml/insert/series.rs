@@ -29,7 +29,7 @@ impl DmlPlan {
             && insert.conflict.is_none()
             && (self.returned.is_none() && self.rules.is_none())
             && (self.guard.is_none() && self.view_checks.is_none())
-            && (target.triggers.is_empty() && target.routing.is_none() && !target.is_view)
+            && (target.triggers.is_empty() && target.routing.is_none() && !target.is_view) && target.remote.is_none()
             && !self.set.has_regions
             // A row could refer to a later one.
             && (target.outgoing.iter()).all(|it| it.key.referenced_table != target.table.oid)

@@ -145,7 +145,10 @@ impl<'a> Known<'a> {
         shown: &mut Vec<ast::SelectItem>,
     ) -> Result<Sources> {
         let sources = match (item.kind, lock, item.factor) {
-            (Kind::Table(table), _, factor) => {
+            (Kind::Table(table), Some(_), _) if table.foreign.is_some() => {
+                return Err(Error::unsupported("locking the rows of a foreign table"));
+            }
+            (Kind::Table(table), _, factor) if table.foreign.is_none() => {
                 if lock.is_some() {
                     Mark::Policies(Command::Update).put_on(factor);
                 }

@@ -113,7 +113,7 @@ fn simple(catalog: &Catalog, view: &View) -> Result<Simple, &'static str> {
         from: select.from,
         condition: select.selection,
         below: below
-            .filter(|below| matches!(below.kind(), "table" | "view"))
+            .filter(|below| matches!(below.kind(), "table" | "foreign table" | "view"))
             .ok_or(NOT_SINGLE)?,
     })
 }

@@ -103,6 +103,9 @@ impl Writer<'_> {
         if rows.is_empty() {
             return Ok(rows);
         }
+        if prepared.remote.is_some() {
+            return Box::pin(self.insert_foreign(prepared, rows, false)).await;
+        }
         // Rows that are inserted one by one get row ids, and so do all after them.
         let load = std::mem::take(&mut self.load_keys);
         let mut indexes = prepared.table.indexes.iter();
@@ -157,9 +160,10 @@ impl Writer<'_> {
             {
                 run.extend(rows.next().map(|(_, row)| row));
             }
-            count += run.len() as u64;
             let inserted = self.insert_all(prepared, run).await;
-            inserted.inspect_err(|_| self.failed_row = self.failed_row.map(|it| first + it))?;
+            let inserted =
+                inserted.inspect_err(|_| self.failed_row = self.failed_row.map(|it| first + it))?;
+            count += inserted.len() as u64;
         }
         Ok(count)
     }

@@ -6,6 +6,7 @@ use super::{Register, bad_call, oid_at, text_at};
 use crate::access::acl::AclItem;
 use crate::access::{Acl, ObjectKind, PUBLIC, Privileges, Rights};
 use crate::catalog::descriptor::{FIRST_USER_OBJECT_ID, ObjectId};
+use crate::catalog::lesser::LesserKind;
 use crate::context::StatementContext;
 use crate::functions::Evaluate;
 use crate::pg_catalog::value::{array, text};
@@ -37,14 +38,18 @@ pub(super) fn privileges(to: &mut Register<'_>) {
         ("has_any_column_privilege", |ctx, args| {
             has_on_columns(ctx, args, 2)
         }),
+        ("has_foreign_data_wrapper_privilege", |ctx, args| {
+            has(ctx, args, ObjectKind::Wrapper)
+        }),
+        ("has_server_privilege", |ctx, args| {
+            has(ctx, args, ObjectKind::Server)
+        }),
         ("pg_has_role", has_role),
-        // Nothing can be granted on these: languages are for all roles, the others for superusers.
+        // Nothing can be granted on these: languages are for all roles, tablespaces for superusers.
         ("has_language_privilege", |ctx, args| {
             asker(ctx, args, 2).map(|_| Datum::Bool(true))
         }),
         ("has_tablespace_privilege", is_superuser),
-        ("has_foreign_data_wrapper_privilege", is_superuser),
-        ("has_server_privilege", is_superuser),
     ];
     for object in [Text, Oid] {
         for role in [&[][..], &[Name], &[Oid]] {
@@ -153,7 +158,15 @@ fn object_id(ctx: &StatementContext, object: &Datum, kind: ObjectKind) -> Result
             0,
         )
     };
+    let lesser = |kind| {
+        Ok(ctx
+            .catalog
+            .foreign_object(ctx.settings.authority.database, kind, name)?
+            .oid)
+    };
     match kind {
+        ObjectKind::Wrapper => lesser(LesserKind::Wrapper),
+        ObjectKind::Server => lesser(LesserKind::Server),
         ObjectKind::Database => ctx
             .catalog
             .database_by_name(name)
@@ -233,7 +246,12 @@ fn of_built_in(rights: &Rights<'_>, oid: ObjectId, kind: ObjectKind) -> Option<[
 fn has(ctx: &StatementContext, args: &[Datum], kind: ObjectKind) -> Result<Datum> {
     let (rights, args) = asker(ctx, args, 2)?;
     let oid = object_id(ctx, &args[0], kind)?;
-    let held = match ctx.catalog.object(oid) {
+    let lesser = || {
+        ctx.catalog
+            .lesser(oid)?
+            .object(ctx.settings.authority.database)
+    };
+    let held = match ctx.catalog.object(oid).or_else(lesser) {
         Some(it) if (kind, it.kind) == (ObjectKind::Sequence, ObjectKind::Relation) => {
             return Err(Error::new(
                 SqlState::WRONG_OBJECT_TYPE,

@@ -169,6 +169,13 @@ pub const AVAILABLE: &[Available] = &[
         register: |_| {},
     },
     Available {
+        name: crate::foreign::EXTENSION,
+        version: "1.2",
+        comment: "foreign-data wrapper for remote PostgreSQL servers",
+        refused: "",
+        register: |_| {},
+    },
+    Available {
         name: "tablefunc",
         version: "1.0",
         comment: "functions that manipulate whole tables, including crosstab",
@@ -255,6 +262,7 @@ impl Available {
         match self.name {
             crate::cron::EXTENSION => Some(crate::cron::SCRIPT),
             crate::dblink::EXTENSION => Some(crate::dblink::SCRIPT),
+            crate::foreign::EXTENSION => Some(crate::foreign::SCRIPT),
             _ => None,
         }
     }

@@ -25,7 +25,7 @@ impl Frame<'_> {
             self.session.rollback_to_savepoint(SAVEPOINT)?;
             self.leave_statement();
         }
-        self.session.active_mut()?.release_savepoint(SAVEPOINT)?;
+        self.session.release_savepoint(SAVEPOINT)?;
         let Err(error) = outcome else { return outcome };
         let handler = block
             .handlers

@@ -23,6 +23,9 @@ impl Session {
         if values.iter().any(Datum::is_null) {
             return Ok(Datum::Null);
         }
+        if routine.body == crate::foreign::EXTENSION {
+            return crate::foreign::call(arguments, &self.shared.foreign, &ctx);
+        }
         self.shared.is_unrepeatable.store(true, Relaxed);
         self.shared.taken.note_remote()?;
         let mut call = Call {
