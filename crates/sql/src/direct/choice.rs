@@ -5,7 +5,6 @@ use super::implication::{FALSE, TRUE};
 use super::points::{Later, Points};
 use super::scalar::{Scalar, Truth};
 use super::sets::alternatives;
-use crate::catalog::descriptor::Table;
 use crate::catalog::locale::TextOrder;
 use crate::functions::comparison::Comparison;
 use crate::query::casts::CastUdf;
@@ -64,7 +63,8 @@ pub(crate) fn matching(
         used: Vec::new(),
         narrowing: Vec::new(),
         is_certain: true,
-        table: codec.table(),
+        codec,
+        access,
         may_be_probed: index.is_some_and(|it| crate::overlap::is_method(&it.method)),
     };
     let equal = Vec::from_iter((0..columns.len()).map_while(|at| taken.equality(at)));
@@ -119,7 +119,8 @@ pub(crate) fn matching(
 /// The terms that the columns of a key have taken so far. Its methods name a column by its place in the key.
 struct Taken<'a> {
     terms: &'a [Scalar],
-    table: &'a Table,
+    codec: &'a TableCodec,
+    access: Access,
     columns: &'a [KeyColumn],
     /// A probe must know how many columns have values, and skips NULLs by itself.
     may_be_probed: bool,
@@ -188,8 +189,12 @@ impl Taken<'_> {
             self.take(number, false);
             Some(Later::AnyOf(list))
         }));
-        let [lower, upper] = self.bounds(from + 1 + later.len());
+        let valued = from + 1 + later.len();
+        let [lower, upper] = self.bounds(valued);
+        let buckets = usize::from(self.codec.buckets_read(self.access, valued));
+        let leaves = self.codec.family.upgrade().map_or(1, |it| it.leaves.len());
         Some(Points {
+            places: buckets.max(1) * leaves.max(1),
             first,
             later,
             lower,
@@ -221,7 +226,14 @@ impl Taken<'_> {
 
     /// See [`KeyBound::only_skips_nulls`]. `column` is its number in terms.
     fn without_nulls(&mut self, column: usize) -> Option<KeyBound> {
-        if self.may_be_probed || self.table.columns.get(column).is_some_and(|it| it.not_null) {
+        if self.may_be_probed
+            || self
+                .codec
+                .table()
+                .columns
+                .get(column)
+                .is_some_and(|it| it.not_null)
+        {
             return None;
         }
         let number = self.terms.iter().position(|term| {

@@ -1,7 +1,7 @@
 //! How many rows an access path reads in one execution.
 
 use super::access::{AccessPath, List, Locator};
-use super::points::{Later, are_combined};
+use super::points::Later;
 use super::scalar::Scalar;
 use crate::context::StatementContext;
 use crate::statistics::TableStatistics;
@@ -93,7 +93,7 @@ impl AccessPath {
                     Later::Paired(values) => (of_value(shares.len(), &values[0]), 1),
                     Later::AnyOf(list) => of_list(shares.len(), list),
                 };
-                if !are_combined(count, further) {
+                if !points.are_combined(count, further) {
                     ends = [None; 2];
                     break;
                 }

@@ -17,11 +17,13 @@ use smallvec::{SmallVec, smallvec};
 use std::cmp::Ordering;
 use types::{Datum, Result};
 
-/// Two lists are combined if that gives so many places to seek at most.
+/// Two lists are combined if that gives so many combinations at most.
 const FEW_COMBINATIONS: usize = 1024;
 /// Or up to the most if the first is this short: it then tends to name kinds or states, of which each has many rows.
 const SHORT_LIST: usize = 16;
-const MAX_COMBINATIONS: usize = 65_536;
+const MAX_COMBINATIONS: usize = 4096;
+/// Of all buckets and partitions together.
+const MAX_SEEKS: usize = 16_384;
 
 /// Values for key columns that follow each other, and bounds on the next one.
 #[derive(Clone)]
@@ -30,6 +32,8 @@ pub struct Points {
     pub later: Vec<Later>,
     pub lower: Vec<KeyBound>,
     pub upper: Vec<KeyBound>,
+    /// In so many buckets and partitions at most is each combination looked for.
+    pub places: usize,
 }
 
 /// The values of a column behind that of the first list.
@@ -45,16 +49,16 @@ pub enum Later {
 /// Values for the first of their columns, or for all.
 type Combination = SmallVec<[Datum; 2]>;
 
-/// Whether an execution combines each of so many values with each of a further list.
-pub fn are_combined(earlier: usize, further: usize) -> bool {
-    let most = match earlier {
-        ..=SHORT_LIST => MAX_COMBINATIONS,
-        _ => FEW_COMBINATIONS.max(earlier),
-    };
-    earlier.saturating_mul(further) <= most
-}
-
 impl Points {
+    /// Whether an execution combines each of so many values with each of a further list. With a single value it always does.
+    pub fn are_combined(&self, earlier: usize, further: usize) -> bool {
+        let most = match earlier {
+            ..=SHORT_LIST => MAX_COMBINATIONS,
+            _ => FEW_COMBINATIONS,
+        };
+        further <= 1 || earlier.saturating_mul(further) <= most.min(MAX_SEEKS / self.places)
+    }
+
     /// The columns for which each execution has values.
     pub fn named(&self) -> usize {
         let later = self.later.iter();
@@ -97,7 +101,7 @@ impl Points {
                     continue;
                 }
             };
-            if !are_combined(all.len(), values.len()) {
+            if !self.are_combined(all.len(), values.len()) {
                 break;
             }
             for (place, earlier) in std::mem::take(&mut all) {

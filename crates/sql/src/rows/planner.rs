@@ -97,6 +97,8 @@ pub struct Made {
     /// Steps of the bound plan, and alternatives that were looked at.
     pub steps: usize,
     pub alternatives: usize,
+    /// How many barriers lie above the relation that is being planned.
+    pub barriers: usize,
     /// The slots of draws, but for those in what is sure to run only once.
     pub volatile: Vec<Slot>,
     /// The calls that [act](stages::acts), and the slots that are computed with them.

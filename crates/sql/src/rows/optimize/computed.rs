@@ -4,6 +4,7 @@
 //! `kind = 'post'` reads only one part of a union whose parts have a constant each.
 //!
 //! **Guarantee:** what may fail goes only to a single table, behind that table's conditions. A join may be there to guard it.
+//! Behind a barrier it stays in its place, as its error would show a hidden row.
 
 use super::{Demand, evaluating, split};
 use crate::direct::Scalar;
@@ -37,7 +38,7 @@ impl Planner<'_> {
                 below.push(Arc::clone(condition));
             } else if is_plain
                 && let Some(terms) = inlined(condition, relation, values, || {
-                    above.is_empty() && tests_in_order(input)
+                    self.made.barriers == 0 && above.is_empty() && tests_in_order(input)
                 })
             {
                 below.extend(terms);

@@ -222,8 +222,10 @@ impl Planner<'_> {
             }
             Kind::Barrier(input) => {
                 let (below, above) = split(conditions, |it| it.only_compares(&relation.slots));
-                let node = self.best(input, &below, self.before(&above, relation, demand))?;
-                Some(self.filtered(node, above, relation))
+                self.made.barriers += 1;
+                let node = self.best(input, &below, self.before(&above, relation, demand));
+                self.made.barriers -= 1;
+                Some(self.filtered(node?, above, relation))
             }
             Kind::Ordered(..) => None,
             _ if !demand.order.is_empty() => None,
@@ -381,7 +383,12 @@ fn filter(node: Node, mut conditions: Conditions, share: f64) -> Node {
     if conditions.is_empty() {
         return node;
     }
-    conditions.sort_by_key(|it| !it.subqueries.is_empty());
+    // A value that is the same for all rows costs no more than a parameter, and keeps its place as a guard.
+    conditions.sort_by_key(|it| {
+        !it.subqueries
+            .iter()
+            .all(|it| it.is_value_without(&(0..Slot::MAX)))
+    });
     let rows = node.estimate.rows * share;
     let mut estimate = node.estimate;
     let mut passing = share;

@@ -5,7 +5,7 @@ use super::{Demand, evaluating, filter, split};
 use crate::direct::access::{List, OrderColumn, conjuncts};
 use crate::direct::choice::{equality_on, list_on, lists_rows, matching, plain_column};
 use crate::direct::derived::FIRST_SORTED;
-use crate::direct::points::{Later, Points, are_combined};
+use crate::direct::points::{Later, Points};
 use crate::direct::rivals::{FEW_ALTERNATIVES, most_alternatives};
 use crate::direct::{AccessPath, Locator, Scalar};
 use crate::rows::bind::guarded;
@@ -229,10 +229,7 @@ impl Planner<'_> {
         let (at, alternatives) =
             or_within(FEW_ALTERNATIVES).or_else(|| or_within(most_alternatives(work)))?;
         let condition = |scalar| guarded(scalar, &conditions[at].subqueries);
-        let (mut others, mut parts) = (
-            [&conditions[..at], &conditions[at + 1..]].concat(),
-            Vec::new(),
-        );
+        let (mut before, mut parts) = (conditions[..at].to_vec(), Vec::new());
         for alternative in alternatives {
             // A long OR must leave planning enough for the rest of the query.
             let is_spent = work < 0.0 || self.made.alternatives > super::MAX_ALTERNATIVES / 10;
@@ -244,11 +241,12 @@ impl Planner<'_> {
                 .cloned()
                 .map(condition)
                 .map(Arc::new);
-            let all: Conditions = others.iter().cloned().chain(own).collect();
+            // In the place of the OR, which may guard the conditions behind it.
+            let all = [&before[..], &Vec::from_iter(own), &conditions[at + 1..]].concat();
             let part = self.best(relation, &all, demand)?;
             work -= part.estimate.total();
             parts.push(part);
-            others.push(Arc::new(Value {
+            before.push(Arc::new(Value {
                 is_counted: true,
                 ..condition(alternative.clone().not_true())
             }));
@@ -359,7 +357,7 @@ impl Planner<'_> {
         let mut count = self.length(&points.first);
         for later in &points.later {
             match later {
-                Later::AnyOf(list) if !are_combined(count, self.length(list)) => break,
+                Later::AnyOf(list) if !points.are_combined(count, self.length(list)) => break,
                 Later::AnyOf(list) => count *= self.length(list),
                 Later::Equal(_) | Later::Paired(_) => {}
             }

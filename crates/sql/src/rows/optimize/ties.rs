@@ -41,15 +41,15 @@ impl Planner<'_> {
         let bounds = implied::terms(&whole.scalar, &is_fixed);
         let mut others = conditions.to_vec();
         others.retain(|it| {
-            !Arc::ptr_eq(it, whole)
-                && !bounds
-                    .iter()
-                    .any(|bound| is_written_alike(bound, &it.scalar))
+            !bounds
+                .iter()
+                .any(|bound| is_written_alike(bound, &it.scalar))
         });
+        let at = others.iter().position(|it| Arc::ptr_eq(it, whole))?;
         let with = |half: &Scalar| -> Conditions {
             let terms = conjuncts(half).iter().cloned();
             let own = terms.flat_map(|it| Value::new(it, Vec::new()).with_implied(&is_fixed));
-            others.iter().cloned().chain(own).collect()
+            [&others[..at], &Vec::from_iter(own), &others[at + 1..]].concat()
         };
         let beyond = self.best(table, &with(halves.beyond), demand)?;
         let ties = self.best(
