@@ -132,6 +132,21 @@ async fn rows_and_unique_keys_are_locked_together() {
 }
 
 #[tokio::test]
+async fn the_ranges_of_a_list_are_read_together() {
+    // One value has more rows than a page.
+    let mut pair = Pair::new(
+        "CREATE TABLE t (id int PRIMARY KEY, k int, v int); CREATE INDEX ON t (k);
+         INSERT INTO t SELECT g, g FROM n; INSERT INTO t SELECT -g, 90 FROM generate_series(1, 300) g",
+    )
+    .await;
+    let list = Vec::from_iter((1..=200).map(|it| it.to_string())).join(", ");
+    let update = format!("UPDATE t SET v = k WHERE k IN ({list}) RETURNING id");
+    let lock = format!("SELECT id FROM t WHERE k IN ({list}) FOR UPDATE");
+    pair.take_few(&[&update, &lock], &["t"]).await;
+    pair.world.end().await;
+}
+
+#[tokio::test]
 async fn routines_see_the_rows_before_theirs() {
     let mut pair = Pair::new(
         "CREATE TABLE t (id int PRIMARY KEY, v int);

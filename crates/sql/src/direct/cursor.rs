@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use std::iter::once;
 use std::sync::Arc;
 use txn::Transaction;
-use txn::kv::{Key, Span, Value};
+use txn::kv::{Key, ScanPage, Span, Value};
 use types::{MaybeReady, Result};
 
 /// Rows in the first page of a scan; each further page is twice as long.
@@ -48,11 +48,46 @@ impl Reader<'_> {
         }
     }
 
-    async fn scan(&mut self, span: Span, reverse: bool, rows: usize) -> Result<txn::kv::ScanPage> {
+    async fn scan(&mut self, span: Span, reverse: bool, rows: usize) -> Result<ScanPage> {
         match self {
             Reader::View(view) => view.scan(span, reverse, rows, PAGE_BYTES).await,
             Reader::Transaction(transaction) => {
                 transaction.scan(span, reverse, rows, PAGE_BYTES).await
+            }
+        }
+    }
+
+    /// The same, and whether the page had to be waited for.
+    async fn scan_noting_wait(
+        &mut self,
+        span: Span,
+        reverse: bool,
+        rows: usize,
+    ) -> Result<(ScanPage, bool)> {
+        let mut answer = std::pin::pin!(self.scan(span, reverse, rows));
+        Ok(match poll_immediate(&mut answer).await {
+            Some(page) => (page?, false),
+            None => (answer.await?, true),
+        })
+    }
+
+    /// The first page of each, asked for at once. Together they are about as large as one.
+    async fn scan_all(
+        &mut self,
+        spans: &[Span],
+        reverse: bool,
+        rows: usize,
+    ) -> Result<Vec<ScanPage>> {
+        let (bytes, spans) = (PAGE_BYTES / spans.len(), spans.iter().cloned());
+        match self {
+            Reader::View(view) => {
+                let pages = Vec::from_iter(spans.map(|it| view.scan(it, reverse, rows, bytes)));
+                try_join_all(pages).await
+            }
+            Reader::Transaction(transaction) => {
+                let pages =
+                    Vec::from_iter(spans.map(|it| transaction.scan(it, reverse, rows, bytes)));
+                try_join_all(pages).await
             }
         }
     }
@@ -116,6 +151,8 @@ pub struct Cursor {
     rows: std::vec::IntoIter<(Key, Value)>,
     /// How many keys go with the next one that has to be waited for.
     ahead: usize,
+    /// How many spans go with the next one. It grows once they have to be waited for, as long as they are short.
+    spans_ahead: usize,
     read: usize,
 }
 
@@ -139,6 +176,7 @@ impl Cursor {
             page_rows: rows.map_or(FIRST_PAGE_ROWS, |rows| rows.clamp(1, MAX_PAGE_ROWS)),
             rows: Vec::new().into_iter(),
             ahead: if rows.is_some() { 0 } else { 3 },
+            spans_ahead: 0,
             read: 0,
         }
     }
@@ -232,9 +270,10 @@ impl Cursor {
                 continue;
             }
             if let Some(span) = self.span.take() {
-                let mut page = reader
-                    .scan(span.clone(), self.reverse, self.page_rows)
+                let (mut page, is_far) = reader
+                    .scan_noting_wait(span.clone(), self.reverse, self.page_rows)
                     .await?;
+                self.spans_ahead = usize::from(is_far);
                 self.page_rows = (self.page_rows * 2).clamp(FIRST_PAGE_ROWS, MAX_PAGE_ROWS);
                 self.span = rest_of(span, page.resume.take(), self.reverse);
                 self.page = page.rows.into_iter();
@@ -258,6 +297,9 @@ impl Cursor {
             self.refill();
             match self.points.pop_front() {
                 None => return Ok(None),
+                Some(Target::Span(span)) if self.spans_ahead > 0 && span.start < span.end => {
+                    Box::pin(self.scan_with(span, reader)).await?
+                }
                 Some(Target::Span(span)) => self.span = Some(span).filter(|it| it.start < it.end),
                 Some(Target::Merged(spans)) => {
                     self.merge = Some(Merge::new(spans, self.reverse, self.page_rows));
@@ -359,14 +401,36 @@ impl Cursor {
             return Ok(());
         };
         let has_own_writes = reader.has_own_writes(&span);
-        let mut answer = std::pin::pin!(reader.scan(span, reverse, rows));
-        let (page, is_far) = match poll_immediate(&mut answer).await {
-            Some(page) => (page?, false),
-            None => (answer.await?, true),
-        };
+        let (page, is_far) = reader.scan_noting_wait(span, reverse, rows).await?;
         let hits = walk.supply(&page, is_far, has_own_writes)?;
         self.page = Vec::from_iter(hits.into_iter().cloned()).into_iter();
         self.points.push_front(Target::Walk(walk));
+        Ok(())
+    }
+
+    /// Reads a span and some that follow it, up to the first that has more than a page.
+    async fn scan_with(&mut self, first: Span, reader: &mut Reader<'_>) -> Result<()> {
+        let next = self.points.iter().map_while(|it| match it {
+            Target::Span(span) if span.start < span.end => Some(span.clone()),
+            _ => None,
+        });
+        let spans = Vec::from_iter(once(first).chain(next.take(self.spans_ahead)));
+        let pages = reader
+            .scan_all(&spans, self.reverse, self.page_rows)
+            .await?;
+        let mut entries = Vec::new();
+        for (at, (span, page)) in spans.into_iter().zip(pages).enumerate() {
+            if at > 0 {
+                self.points.pop_front();
+            }
+            entries.extend(page.rows);
+            self.span = rest_of(span, page.resume, self.reverse);
+            if self.span.is_some() {
+                break;
+            }
+        }
+        self.page = entries.into_iter();
+        self.spans_ahead = (2 * self.spans_ahead + 1).min(MAX_AHEAD);
         Ok(())
     }
 
