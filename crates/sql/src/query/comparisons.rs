@@ -181,8 +181,9 @@ pub fn pattern_comparison() -> ScalarFunction {
         "op pattern any",
         arguments.into_iter().map(ArgType::Exact).collect(),
         boolean(),
-        true,
+        false,
         |context, arguments| match arguments {
+            [_, _, Datum::Array(none), all] if none.elements.is_empty() => Ok(all.clone()),
             [
                 Datum::Text(symbol),
                 Datum::Text(text),

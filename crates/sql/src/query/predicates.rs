@@ -159,6 +159,15 @@ impl Binder<'_> {
         if matches!(&items[..], [only] if super::nested::contains_subquery(&only.expr)) {
             return self.in_list_one_by_one(value, items, negated);
         }
+        // Beside a `char(n)` a `varchar` is compared without its blanks, unless several constants take the type of the list.
+        let is_apart = |it: &Typed| items.len() == 1 || it.expr.any_column_refs();
+        if matches!(value.ty, SqlType::Varchar(_))
+            && items
+                .iter()
+                .any(|it| matches!(it.ty, SqlType::Char(_)) && is_apart(it))
+        {
+            return self.in_list_one_by_one(value, items, negated);
+        }
         let types = || std::iter::once(&value.ty).chain(items.iter().map(|i| &i.ty));
         let common = match common_type(types(), "IN") {
             // Only worth counts here, so numerics of several scales take the widest.
