@@ -9,6 +9,7 @@ use super::alter_sequence::change_type;
 use super::alter_table::current;
 use super::analysis::Analysed;
 use super::constraints::{columns_used, has_subquery, must_have_class, parse_expression};
+use super::context::wrong_kind;
 use super::create_table::{column_type, default_text};
 use super::index::{key_type, predicate};
 use super::index_method::Method;
@@ -94,6 +95,9 @@ async fn change_table(
     let table = current(d, before.oid)?;
     let (mut changed, mut columns) = (Table::clone(&table), BTreeMap::new());
     for new in wanted {
+        if new.using.is_some() && table.foreign.is_some() {
+            return Err(wrong_kind(&table.name, "a table"));
+        }
         let position = table
             .column_position(&new.column)
             .ok_or_else(|| no_column(&table.name, &new.column))?;

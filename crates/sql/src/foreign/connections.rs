@@ -89,7 +89,7 @@ impl Login {
             Some("serializable") => "SERIALIZABLE",
             _ => "REPEATABLE READ",
         };
-        let answer = {
+        let send = || -> Result<_> {
             let state = &mut *session.foreign.0.lock();
             // The tasks of a statement that has failed may run on for a moment.
             ctx.cancel.check()?;
@@ -124,9 +124,9 @@ impl Login {
             let (pending, answer) =
                 driver.command(sql, !self.is_trusted, Some(ctx.large_values.kept_rows()));
             transaction.add(pending);
-            answer
+            Ok(answer)
         };
-        unless_canceled(answer, ctx).await
+        unless_canceled(ctx.between_calls(send).await?, ctx).await
     }
 }
 
@@ -134,11 +134,15 @@ impl RemoteCursor {
     /// Fewer rows than were asked for are the last.
     pub async fn fetch(&self, count: usize, ctx: &StatementContext) -> Result<Answer> {
         let sql = format!("FETCH {count} FROM c{}", self.number);
-        let answer = self.with_transaction(|driver, transaction| {
-            let (pending, answer) = driver.command(sql, false, Some(ctx.large_values.kept_rows()));
-            transaction.add(pending);
-            answer
-        });
+        let send = || {
+            self.with_transaction(|driver, transaction| {
+                let (pending, answer) =
+                    driver.command(sql, false, Some(ctx.large_values.kept_rows()));
+                transaction.add(pending);
+                answer
+            })
+        };
+        let answer = ctx.between_calls(send).await;
         unless_canceled(answer.ok_or_else(rolled_back)?, ctx).await
     }
 

@@ -25,6 +25,8 @@ pub struct CallQueue {
     /// See [`StatementContext::call_as`].
     pub actor: Mutex<Option<Actor>>,
     pub answers: super::replay::Answers,
+    /// While a routine runs, who waits for its end: at most one for each scan of the plan.
+    running: Mutex<Option<Vec<oneshot::Sender<()>>>>,
 }
 
 pub struct Request {
@@ -52,6 +54,9 @@ pub struct Loan<'a>(&'a CallQueue, &'a mut Transaction);
 /// See [`StatementContext::call_as`]. It has the actor from before.
 pub struct CallsAs<'a>(&'a CallQueue, Option<Actor>);
 
+/// See [`CallQueue::begin_call`].
+pub struct RunningCall(Arc<CallQueue>);
+
 impl CallQueue {
     pub fn new(txn: &Transaction) -> (Arc<CallQueue>, mpsc::UnboundedReceiver<Request>) {
         let (requests, receiver) = mpsc::unbounded();
@@ -61,12 +66,19 @@ impl CallQueue {
             constants: Mutex::default(),
             actor: Mutex::default(),
             answers: Default::default(),
+            running: Mutex::default(),
         };
         (Arc::new(queue), receiver)
     }
 
     pub(super) fn constant(&self, place: usize) -> Option<Result<Datum>> {
         self.constants.lock().get(place).cloned()
+    }
+
+    /// Holds up [`StatementContext::between_calls`] until the result is dropped.
+    pub fn begin_call(self: &Arc<Self>) -> RunningCall {
+        *self.running.lock() = Some(Vec::new());
+        RunningCall(Arc::clone(self))
     }
 
     /// Puts the transaction in, or takes it out.
@@ -99,6 +111,22 @@ impl StatementContext {
         }
     }
 
+    /// Acts at a moment when no routine that this statement has called is running. The tasks of a plan go on beside such a
+    /// routine, and what they do must not fall within its savepoints.
+    pub async fn between_calls<T>(&self, act: impl FnOnce() -> T) -> T {
+        let Some(queue) = &self.queue else {
+            return act();
+        };
+        loop {
+            let (waiter, ended) = oneshot::channel();
+            match &mut *queue.running.lock() {
+                Some(waiters) => waiters.push(waiter),
+                None => return act(),
+            }
+            let _ = ended.await;
+        }
+    }
+
     /// Has the session run a routine; 0A000 if it does not answer this statement's calls.
     pub fn call(
         &self,
@@ -127,6 +155,12 @@ impl StatementContext {
         }
         let callee = Arc::clone(callee);
         async move { answered.await.unwrap_or_else(|_| Err(callee.misplaced())) }.right_future()
+    }
+}
+
+impl Drop for RunningCall {
+    fn drop(&mut self) {
+        *self.0.running.lock() = None;
     }
 }
 

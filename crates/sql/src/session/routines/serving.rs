@@ -191,7 +191,9 @@ impl Server<'_> {
                 };
                 let actor = *self.queue.actor.lock();
                 let acting = actor.map(|actor| self.session.act_as(actor));
+                let running = self.queue.begin_call();
                 let answer = pin!(self.answer(&mut request)).await;
+                drop(running);
                 drop(acting);
                 self.session.refresh_settings();
                 let _ = request.answer.send(answer);
