@@ -7,6 +7,7 @@ use super::names::object_name;
 use crate::catalog::descriptor::ObjectId;
 use crate::catalog::row_types::row_type_of_catalog;
 use crate::functions::extensions::Available;
+use crate::pg_catalog::{extension_functions, function_names};
 use crate::query::aggregates::is_aggregate;
 use crate::query::type_names::in_catalog;
 use sqlparser::ast::{DataType, ObjectName};
@@ -65,4 +66,22 @@ pub(super) fn extension_owner(
             && Available::named(&it.name).is_ok_and(|it| it.has_member(&name))
     });
     Ok(found.map(|it| it.owner))
+}
+
+/// 2BP01 if a routine that is to be dropped is a function of an extension.
+pub(super) fn refuse_drop(d: &DdlContext<'_>, wanted: &RoutineName) -> Result<()> {
+    let settings = &d.statement.settings;
+    if let Some(oid) = function_names::routine_named(wanted, d.catalog, settings)
+        && let Some(extension) = extension_functions::extension_of(oid, d.catalog, settings)
+        && let Some(name) = extension_functions::signature_of(oid, d.catalog, settings)
+    {
+        return Err(required_by_extension("function", &name, &extension.name));
+    }
+    Ok(())
+}
+
+pub(super) fn required_by_extension(noun: &str, name: &str, extension: &str) -> Error {
+    let message = format!("cannot drop {noun} {name} because extension {extension} requires it");
+    Error::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+        .hint(format!("You can drop extension {extension} instead."))
 }

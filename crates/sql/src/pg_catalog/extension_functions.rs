@@ -39,6 +39,20 @@ pub(super) fn installed(
     })
 }
 
+/// Those that have a row in `pg_proc`. A user's routine with the same signature in the same schema takes its place.
+pub(super) fn listed(
+    catalog: &Catalog,
+    database: ObjectId,
+) -> impl Iterator<Item = (&Extension, &Unlisted)> {
+    installed(catalog, database).filter(move |(extension, it)| {
+        let schema = catalog.schema(extension.schema).map(|own| &*own.name);
+        let namesakes = catalog.resolve_routines(database, &[], schema, it.name);
+        namesakes
+            .iter()
+            .all(|own| own.input_types() != it.argument_types())
+    })
+}
+
 fn find<'c>(
     oid: u32,
     catalog: &'c Catalog,
@@ -46,6 +60,15 @@ fn find<'c>(
 ) -> Option<(&'c Extension, &'c Unlisted)> {
     let database = catalog.database_by_name(&settings.database)?.oid;
     installed(catalog, database).find(|(_, it)| it.oid == oid)
+}
+
+/// The installed extension that has this function.
+pub fn extension_of<'c>(
+    oid: u32,
+    catalog: &'c Catalog,
+    settings: &ExprSettings,
+) -> Option<&'c Extension> {
+    Some(find(oid, catalog, settings)?.0)
 }
 
 /// Whether it is one that the search path does not find.

@@ -184,7 +184,7 @@ pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Resu
             ("deptype", character(kind)),
         ])
     };
-    for (own, it) in super::extension_functions::installed(&ctx.catalog, database(ctx)) {
+    for (own, it) in super::extension_functions::listed(&ctx.catalog, database(ctx)) {
         add((PG_PROC, it.oid), (PG_EXTENSION, own.oid), 'e')?;
     }
     for own in ctx.catalog.extensions(database(ctx)) {

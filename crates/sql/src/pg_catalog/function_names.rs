@@ -202,7 +202,16 @@ fn built_in_as_written(text: &str) -> Option<u32> {
 
 /// The same as [`oid_of`] for a user's routine, or a function of an installed extension.
 pub fn routine_of(text: &str, catalog: &Catalog, settings: &ExprSettings) -> Option<u32> {
-    let (wanted, path) = (syntax::routine_name(text).ok()?, &settings.search_path);
+    routine_named(&syntax::routine_name(text).ok()?, catalog, settings)
+}
+
+/// The same for a name that has been parsed.
+pub fn routine_named(
+    wanted: &syntax::RoutineName,
+    catalog: &Catalog,
+    settings: &ExprSettings,
+) -> Option<u32> {
+    let path = &settings.search_path;
     let database = catalog.database_by_name(&settings.database)?.oid;
     let mut parts = crate::query::names::object_name(&wanted.name);
     let name = parts.pop()?;
@@ -217,7 +226,7 @@ pub fn routine_of(text: &str, catalog: &Catalog, settings: &ExprSettings) -> Opt
             }
         }
     }
-    if let Some(parameters) = wanted.parameters {
+    if let Some(parameters) = &wanted.parameters {
         let types: Vec<u32> = parameters
             .iter()
             .map(|it| catalog.declared_oid(database, path, &it.declared).ok())

@@ -49,7 +49,7 @@ pub fn pg_proc(ctx: &Listing<'_>) -> Result<Vec<Row>> {
         static UNLISTED: LazyLock<Result<Vec<Row>>> = LazyLock::new(unlisted_rows);
         out.rows = definitions::pg_proc(ctx)?;
         out.rows.extend(UNLISTED.clone()?);
-        for (extension, it) in extension_functions::installed(&ctx.catalog, database(ctx)) {
+        for (extension, it) in extension_functions::listed(&ctx.catalog, database(ctx)) {
             let mut values = unlisted_values(it);
             values.extend([
                 ("pronamespace", oid(extension.schema)),

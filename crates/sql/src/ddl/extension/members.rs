@@ -7,13 +7,14 @@ use crate::access::{PUBLIC, Privileges, denied};
 use crate::catalog::descriptor::{Descriptor, ObjectId};
 use crate::catalog::extensions::Member;
 use crate::catalog::store::NameKind;
+use crate::ddl::built_in::required_by_extension;
 use crate::ddl::{self, DdlContext, quote_ident};
 use crate::pg_catalog::relations::schema_name;
 use futures::future::BoxFuture;
 use std::sync::Arc;
 use syntax::text::split_statements;
 use syntax::{ExtraStatement, RoutineStatement, Statement};
-use types::{Error, Result, SqlState};
+use types::{Error, Result};
 
 /// Runs a script, in which `@schema` stands for the extension's schema.
 pub(super) fn create<'a>(
@@ -90,10 +91,7 @@ pub(crate) fn check(d: &DdlContext<'_>) -> Result<()> {
         {
             let (noun, name, whole) = (old.noun, old.name, &extension.name);
             let Some(new) = d.catalog.object(old.oid) else {
-                let message =
-                    format!("cannot drop {noun} {name} because extension {whole} requires it");
-                return Err(Error::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
-                    .hint(format!("You can drop extension {whole} instead.")));
+                return Err(required_by_extension(noun, name, whole));
             };
             if new.name != name || ![old.schema, Some(extension.schema)].contains(&new.schema) {
                 return Err(Error::unsupported(format!(

@@ -38,7 +38,11 @@ pub(super) async fn drop_routines(
     ];
     let (mut plan, mut what) = (Plan::default(), String::new());
     for name in names {
-        match d.require_routine(name) {
+        let found = d.require_routine(name);
+        if matches!(&found, Err(error) if error.state == SqlState::UNDEFINED_FUNCTION) {
+            crate::ddl::built_in::refuse_drop(d, name)?;
+        }
+        match found {
             Err(error) if if_exists && MISSING.contains(&error.state) => {
                 d.notice(format!("{}, skipping", error.message))
             }
