@@ -256,7 +256,7 @@ async fn buckets_and_partitions_are_merged_in_order() {
         INSERT INTO hashed SELECT g, nullif(g * 7 % 23, 3) FROM generate_series(0, 599) g;
         INSERT INTO parted SELECT * FROM hashed; ANALYZE"
     );
-    let query = "SELECT x.a, x.b, y.b FROM [hashed|parted] x LEFT JOIN keyed y ON y.a = x.b [|WHERE x.a % 3 = 1] \
+    let query = "SELECT x.a, x.b, y.b FROM [hashed|parted] x LEFT JOIN keyed y ON y.a = x.b [|WHERE x.a % 3 <> 1] \
         ORDER BY [1|1 DESC|2, 1|2 DESC, 1 DESC] LIMIT # + 1 OFFSET [#|1#]";
     // As in "Merge Append" and "merged".
     compare(&tables, &[query], SEEDS / 5, "erge").await;

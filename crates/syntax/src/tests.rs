@@ -102,7 +102,7 @@ fn syntax_errors_name_the_first_word_that_does_not_fit() {
 #[test]
 fn what_is_not_here_yet_is_no_syntax_error() {
     for (sql, name) in [
-        ("alter table t options (a 'b')", "ALTER TABLE … OPTIONS"),
+        ("grant set on parameter work_mem to a", "GRANT on PARAMETER"),
         ("select xmlroot(a, version '1')", "XMLROOT"),
     ] {
         let error = Statement::parse(sql).unwrap_err();
