@@ -4,7 +4,7 @@
 //! side first: in their turn they find their reads here, and merge them with what their transaction has written by then.
 
 use crate::kv::{
-    CommitRequest, Committed, Key, LockMode, ReadScope, ScanPage, ScanRequest, Shards, TxnId,
+    CommitRequest, Committed, Key, LockMode, ReadScope, ScanPage, ScanRequest, Shards, Span, TxnId,
     Value, WaitPolicy,
 };
 use parking_lot::Mutex;
@@ -26,7 +26,8 @@ pub struct Remembered {
 #[derive(Default)]
 struct Answers {
     values: FxHashMap<(Key, Timestamp), Option<(Value, Timestamp)>>,
-    pages: FxHashMap<ScanRequest, ScanPage>,
+    /// By span, snapshot and direction. A search that does not wait may ask for longer pages than it did side by side.
+    pages: FxHashMap<(Span, Timestamp, bool), ScanPage>,
     bytes: usize,
 }
 
@@ -65,14 +66,17 @@ impl Shards for Remembered {
     }
 
     fn scan(&self, request: ScanRequest) -> MaybeReady<Result<ScanPage>> {
-        if let Some(known) = self.answers.lock().pages.get(&request) {
+        let name = (request.span.clone(), request.at, request.reverse);
+        if let Some(known) = self.answers.lock().pages.get(&name)
+            && known.rows.len() <= request.limit
+        {
             return MaybeReady::ready(Ok(known.clone()));
         }
         let answers = Arc::clone(&self.answers);
-        if_awaited(self.shards.scan(request.clone()), move |page| {
+        if_awaited(self.shards.scan(request), move |page| {
             let (mut answers, rows) = (answers.lock(), page.rows.iter());
             if answers.takes(rows.map(|it| ENTRY_BYTES + it.0.len() + it.1.len()).sum()) {
-                answers.pages.insert(request, page.clone());
+                answers.pages.insert(name, page.clone());
             }
         })
     }

@@ -147,6 +147,16 @@ async fn the_ranges_of_a_list_are_read_together() {
 }
 
 #[tokio::test]
+async fn children_in_buckets_are_searched_side_by_side() {
+    let mut pair = Pair::new(
+        "CREATE TABLE c (id int PRIMARY KEY, g int REFERENCES n) WITH (sharding = 'hash', shards = 4); CREATE INDEX ON c (g)",
+    )
+    .await;
+    pair.take_few(&["DELETE FROM n"], &["n"]).await;
+    pair.world.end().await;
+}
+
+#[tokio::test]
 async fn routines_see_the_rows_before_theirs() {
     let mut pair = Pair::new(
         "CREATE TABLE t (id int PRIMARY KEY, v int);

@@ -6,7 +6,7 @@ use crate::context::ReadView;
 use crate::inverted::{Search, Step};
 use crate::overlap::Walk;
 use crate::table_codec::{Access, Spans, TableCodec};
-use futures::future::{poll_immediate, try_join_all};
+use futures::future::{poll_fn, try_join_all};
 use smallvec::smallvec;
 use std::collections::VecDeque;
 use std::iter::once;
@@ -65,10 +65,13 @@ impl Reader<'_> {
         rows: usize,
     ) -> Result<(ScanPage, bool)> {
         let mut answer = std::pin::pin!(self.scan(span, reverse, rows));
-        Ok(match poll_immediate(&mut answer).await {
-            Some(page) => (page?, false),
-            None => (answer.await?, true),
-        })
+        let mut is_far = false;
+        let page = poll_fn(|task| {
+            let page = answer.as_mut().poll(task);
+            is_far |= page.is_pending();
+            page
+        });
+        Ok((page.await?, is_far))
     }
 
     /// The first page of each, asked for at once. Together they are about as large as one.
