@@ -48,6 +48,7 @@ pub mod shell;
 pub mod simulate;
 pub mod start;
 mod step_client;
+mod stop_signals;
 mod stream_client;
 pub mod tls;
 mod usage;

@@ -27,6 +27,7 @@ use crate::otlp::{self, Exporter};
 use crate::panics::{self, vital};
 use crate::phase::{self, Phase};
 use crate::rpc::RpcTls;
+use crate::stop_signals::StopSignals;
 use crate::tls::{Expiries, Tls, TlsError};
 use crate::wire::{WireServer, is_loopback};
 use membership::service::Intent;
@@ -41,8 +42,7 @@ use std::time::{Duration, Instant};
 use storage::{DeferredWriter, Engine, FjallEngine, FjallOptions, Keyspace};
 use thiserror::Error;
 use tokio::net::TcpListener;
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Semaphore, watch};
 
 /// Stack of a worker thread, in bytes. Plans are trees, walked by recursion; only pages that were
 /// touched cost memory.
@@ -668,42 +668,6 @@ fn exposed(address: SocketAddr, lack: &str) -> String {
          Hint: give --tls-cert and --tls-key, and --initial-password-file if no role has a password yet. \
          Or write rules into a --hba-file. Or give --insecure to let everybody in without a password."
     )
-}
-
-/// What tells a process to stop.
-pub(crate) struct StopSignals {
-    terminate: tokio::signal::unix::Signal,
-    interrupt: tokio::signal::unix::Signal,
-    stdin_ended: Arc<Notify>,
-}
-
-impl StopSignals {
-    pub(crate) fn listen(watch_stdin: bool) -> std::io::Result<Self> {
-        let stdin_ended = Arc::new(Notify::new());
-        if watch_stdin {
-            let ended = Arc::clone(&stdin_ended);
-            // A thread of its own: one of the runtime's would keep the process from ending.
-            std::thread::Builder::new()
-                .name("stdin".to_string())
-                .spawn(move || {
-                    let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
-                    ended.notify_one();
-                })?;
-        }
-        Ok(StopSignals {
-            terminate: signal(SignalKind::terminate())?,
-            interrupt: signal(SignalKind::interrupt())?,
-            stdin_ended,
-        })
-    }
-
-    pub(crate) async fn received(&mut self) {
-        tokio::select! {
-            _ = self.terminate.recv() => {}
-            _ = self.interrupt.recv() => {}
-            () = self.stdin_ended.notified() => {}
-        }
-    }
 }
 
 #[cfg(test)]
