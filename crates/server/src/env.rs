@@ -1,6 +1,7 @@
 //! The real world: wall and monotonic clock, the operating system's randomness, tokio's tasks.
 
 use crate::compute::{self, Compute};
+use crate::shared_loop::alarms;
 use crate::{lone_session, panics, shared_loop};
 use admission::Meter;
 use parking_lot::Mutex;
@@ -62,6 +63,9 @@ impl Clock for RealClock {
     }
 
     fn sleep(&self, duration: Duration) -> BoxFuture<()> {
+        if let Some(sleep) = alarms::sleep(duration) {
+            return Box::pin(sleep);
+        }
         let _timers = self.runtime.enter();
         Box::pin(tokio::time::sleep(duration))
     }

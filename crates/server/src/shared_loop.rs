@@ -10,6 +10,10 @@
 //! **Guarantees.** The task is polled by one thread at a time, and after each wake. A poll that blocks a worker holds other
 //! tasks up for two [`WATCH_PAUSE`]s at most: the task's own thread watches, and wakes another worker, which then reads the sockets.
 //! Only the task that the polls have woken last, usually the lone session, waits for their end.
+//!
+//! The thread keeps the task's timers itself: [`alarms`].
+
+pub mod alarms;
 
 use parking_lot::{Mutex, RwLock};
 use std::cell::Cell;
@@ -95,9 +99,13 @@ impl SharedLoop {
     fn run(self: Arc<Self>, runtime: &Handle) {
         self.thread.get_or_init(std::thread::current);
         let _inside = runtime.enter();
+        alarms::adopt_thread();
         let mut seen = 0;
         loop {
-            while self.poll() {}
+            alarms::ring();
+            if self.poll() {
+                continue;
+            }
             let mut state = self.state.lock();
             if state.is_over {
                 return self.stand_in.notify_one();
@@ -110,9 +118,10 @@ impl SharedLoop {
                 // The worker may be the one that has read the sockets last. No other one does until a task wakes it.
                 runtime.spawn(async {});
             }
-            match has_changed || is_lent {
-                true => std::thread::park_timeout(WATCH_PAUSE),
-                false => std::thread::park(),
+            let watch = (has_changed || is_lent).then_some(WATCH_PAUSE);
+            match watch.into_iter().chain(alarms::until_next()).min() {
+                Some(pause) => std::thread::park_timeout(pause),
+                None => std::thread::park(),
             }
         }
     }
@@ -250,6 +259,27 @@ mod tests {
             let lent = runtime.block_on(runtime.spawn(client(jobs)));
             assert_eq!(lent.expect("no panic") > 0, workers > 1);
         }
+    }
+
+    #[test]
+    fn a_loop_keeps_its_own_timers_and_one_that_it_hands_to_a_task_outlives_it() {
+        let runtime = runtime(2);
+        let (hand_over, handed_over) = oneshot::channel();
+        let task = async move {
+            let sleep = |duration| alarms::sleep(duration).expect("its own thread");
+            let _later = sleep(PATIENCE * 2);
+            drop(sleep(WATCH_PAUSE / 2));
+            sleep(WATCH_PAUSE).await;
+            assert!(hand_over.send(sleep(WATCH_PAUSE * 4)).is_ok());
+        };
+        spawn("loop", Box::pin(task), runtime.handle(), || false).expect("a thread");
+        assert!(alarms::sleep(WATCH_PAUSE).is_none());
+        runtime.block_on(async {
+            // In a task of its own, which the timeout does not poll.
+            let both = tokio::spawn(async { handed_over.await.expect("the loop lives").await });
+            let ended = tokio::time::timeout(PATIENCE, both).await;
+            ended.expect("no wake is lost").expect("no panic");
+        });
     }
 
     #[test]
