@@ -216,10 +216,8 @@ impl Inbox {
         if state.loop_waits && is_first {
             drop(state);
             let waker = Arc::clone(&self.waker);
-            let wake = async move {
-                crate::log_writer::breathe().await;
-                waker.wake();
-            };
+            // It runs after the task that proposes them.
+            let wake = async move { waker.wake() };
             self.env.spawn.spawn("wake", Box::pin(wake));
         }
     }
@@ -305,6 +303,18 @@ impl Inbox {
         }
         if state.closing || state.failure.is_some() {
             return Poll::Ready(None);
+        }
+        state.loop_waits = true;
+        self.waker.register(context.waker());
+        Poll::Pending
+    }
+
+    /// Ready when there is work, which stays here, or the loop is to end.
+    pub(crate) fn poll_arrival(&self, context: &mut Context<'_>) -> Poll<()> {
+        let mut state = self.state.lock();
+        let has_work = !(state.proposals.is_empty() && state.rest.is_empty());
+        if has_work || state.closing || state.failure.is_some() {
+            return Poll::Ready(());
         }
         state.loop_waits = true;
         self.waker.register(context.waker());

@@ -14,7 +14,7 @@
 //! While a turn syncs, further commits and messages queue up; the next turn takes all of them (*group
 //! commit*). One commit alone waits for one sync and nothing else. The applied batch is not synced by itself:
 //! the engine keeps the order of batches over a crash, and what is lost of it is replayed from the log. A shard's only replica
-//! applies during the sync: `overlap`. The prepares of one transaction share a sync: `siblings`.
+//! applies during the sync: `overlap`. The prepares of one transaction share a sync, and are answered before their apply: `siblings`, `prepares`.
 //!
 //! # Failure
 //! - The disk is full before the log entries are written: those commits are refused (53100), as if they
@@ -48,6 +48,7 @@ mod outcomes;
 mod overlap;
 mod pacing;
 mod parts;
+mod prepares;
 mod replaced;
 mod requests;
 mod salvaging;
@@ -59,7 +60,7 @@ mod traced;
 mod unions;
 mod writing;
 
-pub(crate) use driver::{breathe, run};
+pub(crate) use driver::run;
 
 use crate::health::Fitness;
 use crate::inbox::Work;

@@ -1,13 +1,13 @@
 //! Transactions over several shards, as one of these shards knows them.
 //!
 //! ```text
-//!   prepare ──► in the log ──► applied ─────────────► outcome applied ──► forgotten
+//!   prepare ──► in the log ──► durable ─────────────► outcome applied ──► forgotten
 //!                                 │  the gateway, or whoever meets it     once all shards have applied it
 //!                                 ▼  and finds the gateway gone, decides
 //!                               waits
 //! ```
-//! **The transaction is committed once all of its shards have applied their prepare**, at the highest of the timestamps
-//! that they gave. That follows from what is on their disks alone, so anybody can find it out (`txn::gateway`).
+//! **The transaction is committed once its prepare is durable in all of its shards**, which is to say committed in their logs, at the highest
+//! of the timestamps that they gave. That follows from what is on their disks alone, so anybody can find it out (`txn::gateway`).
 //!
 //! # Who waits
 //! What was prepared may count from its timestamp on. So whoever reads one of its keys at or above that waits for the outcome,
@@ -56,8 +56,8 @@ pub fn touches((first, last): &(Key, Key), shard: &ShardDescriptor) -> bool {
 pub struct Open {
     pub at: Timestamp,
     pub shards: Shards,
-    /// What it writes here is in the log for good.
-    pub is_applied: bool,
+    /// What it writes here is in the log for good. The lease holder knows that a moment before it applies the entry.
+    pub is_durable: bool,
     /// An outcome is on its way through the log.
     pub is_decided: bool,
     /// Where it is known to commit.
@@ -95,14 +95,14 @@ pub struct Prepared {
 /// What is known here of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Known {
-    Open { is_applied: bool, at: Timestamp },
+    Open { is_durable: bool, at: Timestamp },
     Ended(Option<Timestamp>),
     Nothing,
 }
 
 impl Open {
     /// `ends`: the first and the last key that it writes here.
-    pub fn new(prepare: &Prepare, ends: (Key, Key), is_applied: bool, since_nanos: u64) -> Self {
+    pub fn new(prepare: &Prepare, ends: (Key, Key), is_durable: bool, since_nanos: u64) -> Self {
         let writes_catalog = match prepare.writes.is_empty() {
             false => writes_catalog(&prepare.writes),
             // Perhaps: what the system keeps lies below all tables.
@@ -111,7 +111,7 @@ impl Open {
         Open {
             at: prepare.at,
             shards: Arc::clone(&prepare.shards),
-            is_applied,
+            is_durable,
             is_decided: false,
             commit_ts: None,
             since_nanos,
@@ -132,7 +132,7 @@ impl Open {
         Open {
             at,
             shards: Arc::from([]),
-            is_applied: false,
+            is_durable: false,
             is_decided: false,
             commit_ts: None,
             since_nanos: u64::MAX,
@@ -149,9 +149,9 @@ impl Open {
     }
 
     /// See [`crate::Replica::prepared_writes`].
-    pub fn applied_writes(&self) -> Option<Arc<[Write]>> {
+    pub fn durable_writes(&self) -> Option<Arc<[Write]>> {
         match &self.keys {
-            Keys::Single(writes) if self.is_applied => Some(Arc::clone(writes)),
+            Keys::Single(writes) if self.is_durable => Some(Arc::clone(writes)),
             _ => None,
         }
     }
@@ -227,8 +227,8 @@ impl Prepared {
 
     pub fn known(&self, name: CommitName) -> Known {
         if let Some(open) = self.open.get(&name) {
-            let (is_applied, at) = (open.is_applied, open.at);
-            return Known::Open { is_applied, at };
+            let (is_durable, at) = (open.is_durable, open.at);
+            return Known::Open { is_durable, at };
         }
         match self.outcomes.get(&name) {
             Some(outcome) => Known::Ended(outcome.commit_ts),
@@ -244,7 +244,7 @@ impl Prepared {
         for name in names {
             self.outcomes.remove(name);
             // One of the strangers. Its readers look again, and learn of the split.
-            if self.open.get(name).is_some_and(|open| open.is_applied)
+            if self.open.get(name).is_some_and(|open| open.is_durable)
                 && let Some(open) = self.remove(*name)
             {
                 open.wake();
@@ -259,7 +259,7 @@ impl Prepared {
             |shards: &Shards| !shards.is_empty() && !shards.iter().any(|ends| touches(ends, shard));
         let mut names = Vec::new();
         for (name, open) in &mut self.open {
-            if open.is_applied && !open.is_decided && is_elsewhere(&open.shards) {
+            if open.is_durable && !open.is_decided && is_elsewhere(&open.shards) {
                 open.is_decided = true;
                 names.push(*name);
             }
@@ -408,14 +408,14 @@ impl Prepared {
     }
 
     /// A lease begins: whatever was ever committed is applied. Forgets the rest, and returns who is to be told.
-    pub fn remove_unapplied(&mut self) -> Vec<oneshot::Sender<Result<Committed, Error>>> {
+    pub fn remove_lost(&mut self) -> Vec<oneshot::Sender<Result<Committed, Error>>> {
         for open in self.open.values_mut() {
             open.is_decided = false;
             // Its gateway may have been lost with the last lease holder, and has had its time.
             open.since_nanos = 0;
         }
-        let unapplied = self.open.iter().filter(|(_, open)| !open.is_applied);
-        let names: Vec<CommitName> = unapplied.map(|(name, _)| *name).collect();
+        let lost = self.open.iter().filter(|(_, open)| !open.is_durable);
+        let names: Vec<CommitName> = lost.map(|(name, _)| *name).collect();
         let removed = names.into_iter().filter_map(|name| self.remove(name));
         removed.filter_map(|open| open.reply).collect()
     }
@@ -445,7 +445,7 @@ impl Prepared {
 
     pub fn has_waiting(&self) -> bool {
         let mut open = self.open.values();
-        open.any(|open| !open.is_applied || open.waiting.iter().any(|it| !it.is_canceled()))
+        open.any(|open| !open.is_durable || open.waiting.iter().any(|it| !it.is_canceled()))
     }
 
     /// Up to where no transaction is open.

@@ -221,7 +221,7 @@ impl LogWriter {
                 {
                     self.cleared.add(clear);
                 }
-                self.traced.applied(shard, record.position().index);
+                self.traced.answered(shard, record.position().index);
                 let done = finish(member, count, changed, now, &mut answers);
                 if self.options.skip_readers {
                     member.readers = Granted::default();
@@ -235,17 +235,6 @@ impl LogWriter {
         }
         self.answer_prepares(answers);
         Ok(())
-    }
-
-    /// Several are sent by one task, so that they leave in one write. The first one from here would wake a worker, which
-    /// interrupts this thread.
-    fn answer_prepares(&self, answers: Vec<PrepareAnswer>) {
-        let are_several = answers.len() > 1;
-        let send = || answers.into_iter().for_each(PrepareAnswer::send);
-        match are_several {
-            true => self.env.spawn.spawn("answers", Box::pin(async { send() })),
-            false => send(),
-        }
     }
 
     pub(super) fn refresh_lease_ends(&mut self) {

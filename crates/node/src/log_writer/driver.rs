@@ -100,7 +100,12 @@ async fn turn(writer: &mut LogWriter, work: Work, registry: &Registry) -> Turned
     if writer.awaits_siblings() {
         await_siblings(writer, registry, &mut outcome).await;
     }
+    let may_rest = writer.answer_committed_prepares(&outcome);
     writer.show();
+    if may_rest {
+        let work = pin!(poll_fn(|context| registry.inbox.poll_arrival(context)));
+        select(work, writer.env.clock.sleep(super::prepares::MOST_REST)).await;
+    }
     breathe().await;
     writer.apply(&mut outcome);
     writer.show();
@@ -135,7 +140,7 @@ async fn await_siblings(writer: &mut LogWriter, registry: &Registry, outcome: &m
 
 /// Lets others run between the parts of a turn, where there is one thread for all; on a thread of its
 /// own it costs some nanoseconds. The sessions of a real node run there, too, so the simulator must.
-pub(crate) async fn breathe() {
+async fn breathe() {
     let mut yielded = false;
     poll_fn(|context| {
         if std::mem::replace(&mut yielded, true) {

@@ -21,7 +21,7 @@ use crate::member::{Effect, Member};
 use crate::replica_record::Presence;
 use bytes::Bytes;
 use rustc_hash::FxHashSet;
-use shard::{Clear, Command, Commit, Replaced, Shared};
+use shard::{Clear, Command, Commit, CommitName, Replaced, Shared};
 use sharding::ShardDescriptor;
 use std::ops::Bound;
 use storage::{Engine, Keyspace, mvcc};
@@ -109,6 +109,7 @@ pub(super) fn say_what_is_replaced(
                 if let Some(at) = outcome.commit_ts
                     && let Some(writes) = member.replica.prepared_writes(outcome.name)
                     && writes.len() <= OUTCOME_WRITES
+                    && !has_yet_to_apply(member, outcome.name)
                 {
                     let value_bytes = VALUE_BYTES.min(OUTCOME_BYTES / writes.len().max(1));
                     outcome.replaced = replaced(&writes, at, engine, is_known, value_bytes);
@@ -117,6 +118,12 @@ pub(super) fn say_what_is_replaced(
             _ => {}
         }
     }
+}
+
+/// Whether the prepare was answered, and its turn had no time left for it. Then earlier outcomes may be missing in the engine, too.
+fn has_yet_to_apply(member: &Member, name: CommitName) -> bool {
+    let mut effects = member.committed.iter();
+    effects.any(|(_, effect)| matches!(effect, Effect::Prepare(it, _) if it.name == name))
 }
 
 /// Definitions that fit into this many bytes may use the space that a full disk keeps in reserve.

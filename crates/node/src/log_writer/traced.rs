@@ -5,7 +5,7 @@
 //!                           └─► log.replicate  until a majority has it ─► log.apply
 //! ```
 //! The loop hears of followers only between its own syncs, so `log.replicate` never ends before `log.sync`. What an only replica
-//! applies during its sync counts as `log.sync`.
+//! applies during its sync counts as `log.sync`. A prepare that is answered before its apply has next to no `log.apply`.
 
 use crate::member::Member;
 use sharding::ShardId;
@@ -26,7 +26,7 @@ struct Entry {
     written: Option<u64>,
     synced: Option<u64>,
     committed: Option<u64>,
-    is_applied: bool,
+    is_answered: bool,
 }
 
 impl Traced {
@@ -41,7 +41,7 @@ impl Traced {
             written: None,
             synced: None,
             committed: None,
-            is_applied: false,
+            is_answered: false,
         });
     }
 
@@ -67,10 +67,10 @@ impl Traced {
     }
 
     /// Before their committers are told, whose answers take the spans along.
-    pub(super) fn applied(&mut self, shard: ShardId, index: u64) {
+    pub(super) fn answered(&mut self, shard: ShardId, index: u64) {
         self.0.retain_mut(|entry| {
-            entry.is_applied = entry.is_up_to(shard, index);
-            !entry.is_applied
+            entry.is_answered = entry.is_up_to(shard, index);
+            !entry.is_answered
         });
     }
 
@@ -100,7 +100,7 @@ impl Drop for Entry {
         self.span.tell(|record| {
             proposed = Some(record.start_nanos);
             record.number("phantomdb.log.index", self.index);
-            record.error = (!self.is_applied).then(|| "interrupted".to_owned());
+            record.error = (!self.is_answered).then(|| "interrupted".to_owned());
         });
         let sent = self.written.filter(|_| self.has_peers);
         for (name, start, end) in [

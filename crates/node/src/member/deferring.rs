@@ -13,7 +13,7 @@ pub(super) const MOST_DEFERRED: usize = 256;
 
 impl Effect {
     /// What it counts towards [`MOST_DEFERRED`]. `None`: it is not ordinary. Something may wait for other replicas to apply it.
-    pub(super) fn deferred_work(&self) -> Option<usize> {
+    pub(crate) fn deferred_work(&self) -> Option<usize> {
         let writes = match self {
             Effect::Write(commit) => commit.writes.len(),
             // Of a large transaction: the leader waits for drafts.

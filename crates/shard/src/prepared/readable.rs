@@ -41,7 +41,7 @@ impl Open {
     /// Its commit timestamp and writes.
     fn readable(&self) -> Option<(Timestamp, &[Write])> {
         match &self.keys {
-            Keys::Single(writes) if self.is_applied && !self.writes_catalog => {
+            Keys::Single(writes) if self.is_durable && !self.writes_catalog => {
                 Some((self.commit_ts?, writes))
             }
             _ => None,

@@ -1,7 +1,7 @@
 //! Transactions over several shards at this one: see [`crate::prepared`].
 //!
 //! # Why a snapshot holds all that was acknowledged
-//! The gateway acknowledges once all shards have applied their prepare, at the highest timestamp that one of them gave. A
+//! The gateway acknowledges once its prepare is durable in all shards, at the highest timestamp that one of them gave. A
 //! shard that gave a lower one is told before that ([`Replica::advance`]). So whoever asks a shard for its newest
 //! timestamp afterwards gets one that is not below the commit's (`decided`), and whoever reads at it waits for the outcome
 //! where it meets the transaction's keys.
@@ -37,7 +37,7 @@ pub struct Unfinished {
     pub outcome: Option<Option<Timestamp>>,
 }
 
-/// What a gateway is to hear of a prepare that is applied.
+/// What a gateway is to hear of a prepare that is durable.
 pub struct PrepareAnswer(oneshot::Sender<Result<Committed, Error>>, Committed);
 
 impl PrepareAnswer {
@@ -154,7 +154,14 @@ impl Replica {
         self.note_prepared(&state);
     }
 
-    /// A prepare is durable and applied. The caller sends the answer, if one is waited for.
+    /// A prepare is committed in the log, and not applied yet. `None`: no gateway waits for it here, and nothing has changed.
+    pub fn prepare_committed(&self, prepare: &Prepare) -> Option<PrepareAnswer> {
+        let mut state = self.state.lock();
+        state.prepared.get_mut(prepare.name)?.reply.as_ref()?;
+        self.note_durable(&mut state, prepare)
+    }
+
+    /// A prepare is applied. The caller sends the answer, if one is waited for.
     pub fn prepare_applied(&self, prepare: &Prepare, now_nanos: u64) -> Option<PrepareAnswer> {
         let mut state = self.state.lock();
         let name = prepare.name;
@@ -164,11 +171,15 @@ impl Replica {
             state.prepared.insert(name, open);
             self.note_prepared(&state);
         }
+        self.note_durable(&mut state, prepare)
+    }
+
+    fn note_durable(&self, state: &mut State, prepare: &Prepare) -> Option<PrepareAnswer> {
         self.decided.fetch_max(prepare.at.0, Ordering::SeqCst);
         // Whoever asks what became of it has waited for this.
-        state.prepared.wake(name);
-        let open = state.prepared.get_mut(name)?;
-        open.is_applied = true;
+        state.prepared.wake(prepare.name);
+        let open = state.prepared.get_mut(prepare.name)?;
+        open.is_durable = true;
         if open.writes_catalog {
             self.shared.time.catalog_changes_at(open.at);
         }
@@ -179,15 +190,15 @@ impl Replica {
         Some(PrepareAnswer(open.reply.take()?, prepared))
     }
 
-    /// What an applied prepare writes, unless that is much or its outcome is applied.
+    /// What a durable prepare writes, unless that is much or its outcome is applied.
     pub fn prepared_writes(&self, name: CommitName) -> Option<Arc<[Write]>> {
-        self.state.lock().prepared.get_mut(name)?.applied_writes()
+        self.state.lock().prepared.get_mut(name)?.durable_writes()
     }
 
     /// A prepare never came into the log, or is of no effect there.
     pub fn prepare_lost(&self, name: CommitName, error: &Error) {
         let mut state = self.state.lock();
-        if state.prepared.get_mut(name).is_none_or(|it| it.is_applied) {
+        if state.prepared.get_mut(name).is_none_or(|it| it.is_durable) {
             return;
         }
         let Some(mut open) = state.prepared.remove(name) else {
@@ -379,7 +390,7 @@ impl Replica {
             return Err(self.not_holder());
         }
         Ok(match state.prepared.known(name) {
-            Known::Open { is_applied, at } if is_applied => Told::Now(Fate::Prepared(at)),
+            Known::Open { is_durable, at } if is_durable => Told::Now(Fate::Prepared(at)),
             Known::Open { .. } => match state.prepared.await_name(name) {
                 Some(applied) => Told::Later(applied),
                 None => Told::Now(Fate::Unknown),
@@ -468,7 +479,7 @@ impl Replica {
             );
         }
         let open = state.prepared.open().filter(|(_, open)| {
-            open.is_applied && !open.is_decided && open.since_nanos < before_nanos
+            open.is_durable && !open.is_decided && open.since_nanos < before_nanos
         });
         let open = open.map(|(name, open)| Unfinished {
             txn: TxnId(name.0),

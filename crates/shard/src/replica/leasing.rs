@@ -58,7 +58,7 @@ impl Replica {
         state.put_aside();
         state.end_waits();
         self.note_frozen(&state);
-        for reply in state.prepared.remove_unapplied() {
+        for reply in state.prepared.remove_lost() {
             let _ = reply.send(Err(lease_moved()));
         }
         state.is_new = false;

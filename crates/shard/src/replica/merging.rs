@@ -303,9 +303,9 @@ impl Replica {
             let mut state = self.state.lock();
             state.readers.clear();
             let commits = std::mem::take(&mut state.orphans);
-            let void = state.prepared.open().filter(|(_, open)| !open.is_applied);
+            let void = state.prepared.open().filter(|(_, open)| !open.is_durable);
             let void: Vec<TxnId> = void.map(|(name, _)| TxnId(name.0)).collect();
-            (commits, void, state.prepared.remove_unapplied())
+            (commits, void, state.prepared.remove_lost())
         };
         self.shared.release(commits.values().map(|it| it.txn));
         self.shared.release(void);

@@ -140,6 +140,47 @@ fn writers_of_the_same_rows_in_several_shards_take_one_round_each() {
 }
 
 #[test]
+fn a_commit_over_shards_is_answered_before_its_apply_and_outlives_a_node_that_never_applies_it() {
+    let mut world = distant_nodes();
+    let engine = Arc::clone(
+        &world
+            .host(NodeId(1))
+            .running
+            .as_ref()
+            .expect("it runs")
+            .engine,
+    );
+    let here = world.carry_out(NodeId(1), async move |gateway| {
+        split(&gateway).await?;
+        let (here, _) = here_and_elsewhere(&gateway);
+        assert!(here.len() > 1);
+        // Ends the read leases, and leaves nothing to apply.
+        commit(&gateway, &here).await?;
+        gateway.env.clock.sleep(Duration::from_millis(45)).await;
+        let mut txn = gateway.coordinator.begin(Isolation::ReadCommitted, false);
+        for shard in &here {
+            txn.put(key(*shard), Bytes::from_static(b"not applied"))?;
+        }
+        let fill = async {
+            // The entries are synced here, and on their way to a follower.
+            (gateway.env.clock.sleep(Duration::from_nanos(LATENCY_NANOS))).await;
+            engine.set_full(true);
+        };
+        futures::join!(txn.commit(), fill).0?;
+        Ok(here)
+    });
+    world.kill(NodeId(1), 60 * SECOND);
+    world.carry_out(NodeId(2), async move |gateway| {
+        let mut txn = gateway.coordinator.begin(Isolation::ReadCommitted, true);
+        txn.begin_statement(ReadScope::All).await?;
+        for shard in here {
+            assert_eq!(txn.get(&key(shard)).await?, Some("not applied".into()));
+        }
+        Ok(())
+    });
+}
+
+#[test]
 fn a_writer_does_not_wait_for_a_serializable_reader_that_has_ended() {
     let took = distant_nodes().carry_out(NodeId(1), async |gateway| -> Result<u64> {
         split(&gateway).await?;
