@@ -9,7 +9,8 @@
 //! **Which ones.** Those of a shard that has nothing else to apply but outcomes and their forgetting. An earlier commit of that shard alone
 //! has a lower timestamp, and is acknowledged first.
 //!
-//! **The rest** leaves the cores to the threads that carry the answers. There is none if a client waits for anything in this apply.
+//! **The rest** leaves the cores to the threads that carry the answers. There is none if the turn has other entries to apply, or a query waits
+//! for a follower. The few who wait for the apply of an outcome, as of an abort or a definition, wait for the rest, too.
 
 use super::{LogWriter, Outcome};
 use crate::member::{Effect, Member};
@@ -21,7 +22,7 @@ use std::time::Duration;
 pub(super) const MOST_REST: Duration = Duration::from_millis(1);
 
 impl LogWriter {
-    /// Between the halves of a turn. `true`: some were answered, and no client waits for the second half.
+    /// Between the halves of a turn. `true`: some were answered, and the loop may rest before the second half.
     pub(super) fn answer_committed_prepares(&mut self, outcome: &Outcome) -> bool {
         if outcome.blocked || outcome.failure.is_some() || self.open_sync.is_some() {
             return false;
@@ -39,6 +40,7 @@ impl LogWriter {
                 may_rest = false;
                 continue;
             }
+            may_rest &= !member.replica.is_awaited();
             for (position, effect) in &member.committed {
                 if let Effect::Prepare(prepare, _) = effect
                     && let Some(answer) = member.replica.prepare_committed(prepare)

@@ -31,7 +31,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 use types::StoreId;
 
-/// The longest wait for siblings: about a sync, which is what it saves. A timer may take twice as long.
+/// The longest wait for siblings: about a sync, which is what it saves.
 pub(super) const MOST_WAIT: Duration = Duration::from_millis(1);
 /// Transactions that are remembered. A prepare that comes after the sync of its siblings does not wait for them.
 const REMEMBERED: usize = 64;

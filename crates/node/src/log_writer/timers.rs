@@ -37,7 +37,7 @@ const TRANSFER_PATIENCE: Duration = Duration::from_secs(1);
 const UNFIT_PATIENCE: Duration = Duration::from_secs(2);
 /// How often a leader looks whether those who wait for commits in flight wait in vain.
 const WAITING_LOOK: Duration = Duration::from_secs(1);
-/// How often a leader that is to hand over looks whether standing leases and locks are over.
+/// How often a leader that is to hand over, or an only voter that is to lead, looks whether standing leases and locks are over.
 const OPPORTUNITY_LOOK: Duration = Duration::from_millis(50);
 
 impl LogWriter {
@@ -74,7 +74,9 @@ impl LogWriter {
             self.fitness != Fitness::Fit || member.record.presence == Presence::Damaged;
         let wait = if member.should_campaign(self.store, &self.liveness) {
             let rank = member.rank_to_stand(self.store, &self.liveness);
-            if member.is_alone() {
+            if member.is_alone() && member.replica.has_standing_leases() {
+                Some((WakeFor::Election, OPPORTUNITY_LOOK))
+            } else if member.is_alone() {
                 Some((WakeFor::Election, Duration::ZERO))
             } else if rank.is_none() && !crowd_delay.is_zero() {
                 member.attempts = 0;
