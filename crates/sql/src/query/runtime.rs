@@ -88,6 +88,7 @@ impl Runtime {
         options.execution.time_zone = Some("UTC".into());
         let mut rules = Analyzer::new().rules;
         rules.insert(0, Arc::new(super::equality::SqlEquality));
+        super::grouping_sets::NamedKeys::insert_in(&mut rules);
         let mut physical = PhysicalOptimizer::new().rules;
         super::facts::JoinsByFacts::replace_in(&mut physical);
         super::safeguards::Safeguards::insert_in(&mut physical);
