@@ -64,6 +64,13 @@ impl Keys<'_> {
     }
 }
 
+/// A bound GROUP BY.
+pub(super) struct Groups {
+    pub keys: Vec<Expr>,
+    /// Values that are keys only by a column of their own, each with that column. GROUPING still names them by value.
+    stand_ins: Vec<(Expr, Expr)>,
+}
+
 /// The name of the function of [`by_itself`].
 pub(crate) const ITEM: &str = "item";
 
@@ -96,14 +103,14 @@ fn is_set(expr: &ast::Expr) -> bool {
 }
 
 impl Binder<'_> {
-    /// What is grouped by, over the plan with the columns that are needed for it.
+    /// What is grouped by, and the plan with the columns that are needed for it.
     pub(super) fn groups(
         &mut self,
         group_by: &ast::GroupByExpr,
         items: &mut [Item],
         scope: &Scope<'_>,
         plan: LogicalPlan,
-    ) -> Result<(Vec<Expr>, LogicalPlan)> {
+    ) -> Result<(Groups, LogicalPlan)> {
         let sets = match group_by {
             ast::GroupByExpr::Expressions(exprs, _) => exprs.iter().any(is_set),
             ast::GroupByExpr::All(_) => false,
@@ -114,8 +121,15 @@ impl Binder<'_> {
             named: Vec::new(),
             own: Vec::new(),
         };
-        let groups = self.group_list(group_by, &mut keys, scope)?;
+        let listed = self.group_list(group_by, &mut keys, scope)?;
         let own = keys.own;
+        let stand_ins = (own.iter())
+            .filter(|(_, value, _)| keys.named.iter().all(|(named, _)| named != value))
+            .map(|(_, value, column)| (value.clone(), Expr::Column(column.clone())));
+        let groups = Groups {
+            keys: listed,
+            stand_ins: stand_ins.collect(),
+        };
         if own.is_empty() {
             return Ok((groups, plan));
         }
@@ -230,11 +244,12 @@ impl Binder<'_> {
     pub(super) fn aggregate_plan(
         &mut self,
         plan: LogicalPlan,
-        mut groups: Vec<Expr>,
+        groups: Groups,
         mut aggregates: Vec<Expr>,
         used: &[Expr],
         scope: &Scope<'_>,
     ) -> Result<(LogicalPlan, Vec<(Expr, Expr)>)> {
+        let (mut groups, stand_ins) = (groups.keys, groups.stand_ins);
         for relation in &scope.relations {
             let determined = determined_columns(relation, &groups, used);
             groups.extend(determined);
@@ -254,22 +269,30 @@ impl Binder<'_> {
                 (g, above)
             })
             .collect();
-        check_grouping_calls(&aggregates, &map)?;
+        check_grouping_calls(&aggregates, &[&map[..], &stand_ins[..]].concat())?;
         if groups.is_empty() && aggregates.is_empty() {
             // HAVING alone makes one group, which the plan needs something to know of.
             let one = Expr::Literal(ScalarValue::Int64(Some(1)), None);
             aggregates.push(count_udaf().call(vec![one]));
         }
         let (mut aggregates, names) = named_columns(aggregates);
-        if !own.is_empty() {
+        if !own.is_empty() || !stand_ins.is_empty() {
             groups = groups
                 .into_iter()
                 .map(|it| replace(it, &own))
                 .collect::<Result<_>>()?;
+            let columns = [own, stand_ins].concat();
             for (call, (_, name)) in aggregates.iter_mut().zip(&names) {
-                let bare = call.clone().unalias();
-                if matches!(&bare, Expr::AggregateFunction(it) if it.func.name() == "grouping") {
-                    *call = replace(bare, &own)?.alias(name.schema_name().to_string());
+                let mut bare = call.clone().unalias();
+                if let Expr::AggregateFunction(it) = &mut bare
+                    && it.func.name() == "grouping"
+                {
+                    for argument in &mut it.params.args {
+                        if let Some((_, column)) = columns.iter().find(|it| it.0 == *argument) {
+                            *argument = column.clone();
+                        }
+                    }
+                    *call = bare.alias(name.schema_name().to_string());
                 }
             }
         }

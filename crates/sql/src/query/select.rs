@@ -166,9 +166,9 @@ impl Binder<'_> {
             }
         }
         // Sets that are grouped by are taken apart first; the others are made of the groups.
-        let grouped = collect(groups.iter(), |e| matches!(e, Expr::Unnest(_)));
+        let grouped = collect(groups.keys.iter(), |e| matches!(e, Expr::Unnest(_)));
         if !grouped.is_empty() {
-            let exprs = groups.iter_mut().chain(&mut all).chain(&mut having);
+            let exprs = groups.keys.iter_mut().chain(&mut all).chain(&mut having);
             plan = self.unnest(plan, &grouped, exprs)?;
         }
         let aggregates = collect(all.iter().chain(having.iter()), |e| {
@@ -177,7 +177,7 @@ impl Binder<'_> {
         if !locks.is_empty() && !aggregates.is_empty() {
             return Err(super::not_with_aggregates());
         }
-        if !groups.is_empty() || !aggregates.is_empty() || having.is_some() {
+        if !groups.keys.is_empty() || !aggregates.is_empty() || having.is_some() {
             let mut checked = all.clone();
             checked.extend(having.clone());
             let (grouped, map) = self.aggregate_plan(plan, groups, aggregates, &checked, &scope)?;
