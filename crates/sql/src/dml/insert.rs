@@ -8,6 +8,7 @@ mod series;
 mod upsert;
 mod xmax;
 
+pub(super) use conflict::row_names;
 pub(super) use planning::values_of;
 pub use planning::{assignment_cast, plan, table_factor};
 

@@ -134,7 +134,8 @@ pub(super) fn of_insert(
         .table_alias
         .as_ref()
         .map_or_else(|| table.name.clone(), |it| names::fold(&it.alias));
-    let from = [alias.as_str(), "excluded"].map(|alias| target_item(planner.catalog, table, alias));
+    let from =
+        super::insert::row_names(&alias).map(|alias| target_item(planner.catalog, table, alias));
     let returned = insert.returning.as_deref().unwrap_or_default();
     let mut reads = returns_target(planner, table, &alias, &[], returned, declared)?;
     let mut guard = Guard::default();

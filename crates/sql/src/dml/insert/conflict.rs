@@ -114,10 +114,9 @@ pub(super) fn plan(
                     "ON CONFLICT DO UPDATE not supported with exclusion constraints",
                 ));
             }
-            let stored = Planner::table_schema(table, alias)?;
-            let proposed = Planner::table_schema(table, "excluded")?;
-            let schema = stored
-                .join(&proposed)
+            let [stored, proposed] = row_names(alias).map(|it| Planner::table_schema(table, it));
+            let schema = stored?
+                .join(&proposed?)
                 .map_err(crate::query::errors::from_datafusion)?;
             let width = table.columns.len();
             let mut places = target.readable.clone();
@@ -176,6 +175,15 @@ pub(super) fn plan(
     })
 }
 
+/// What DO UPDATE calls the stored row and the proposed one. Beside a target that is itself called `excluded`, that name is
+/// ambiguous and finds neither.
+pub(in crate::dml) fn row_names(alias: &str) -> [&str; 2] {
+    match alias {
+        "excluded" => ["excluded (stored)", "excluded (proposed)"],
+        _ => [alias, "excluded"],
+    }
+}
+
 /// An expression of the stored row and the proposed one that takes a query.
 fn both_rows(
     planner: &Planner<'_>,
@@ -188,7 +196,7 @@ fn both_rows(
     RowQuery::plan(
         planner,
         items,
-        &[(alias, table), ("excluded", table)],
+        &row_names(alias).map(|name| (name, table)),
         declared,
     )
 }
