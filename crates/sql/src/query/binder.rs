@@ -348,6 +348,11 @@ impl<'p> Binder<'p> {
         declared.is_none_or(Option::is_none).then_some(number)
     }
 
+    /// Gives a parameter that has been bound a type, as its client could have.
+    pub(super) fn declare(&mut self, number: usize, sql_type: SqlType) {
+        self.parameters[number - 1] = Some(sql_type);
+    }
+
     /// The value converted to `to`, which the caller has found to be allowed. Unknown literals are
     /// read as `to`, with PostgreSQL's error if they do not look like one.
     pub fn coerce(&mut self, typed: Typed, to: &SqlType, explicit: bool) -> Result<Typed> {

@@ -3,7 +3,7 @@
 //! They are checked where a value gets a declared type: by a cast, and when a row is written. A value may hold values of
 //! domains as elements and fields, so [`DomainRules`] have the shape of the type.
 
-use super::binder::Binder;
+use super::binder::{Binder, unnested};
 use super::casts::CastUdf;
 use super::errors::from_datafusion;
 use super::expressions::Site;
@@ -20,6 +20,7 @@ use sqlparser::ast;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use types::packed::bits::{BIT, VARBIT};
 use types::{Datum, Error, Result, SqlState, SqlType};
 
 /// For binding the checks of one type, which may cast to further domains.
@@ -147,6 +148,29 @@ impl Planner<'_> {
 }
 
 impl Binder<'_> {
+    /// Before a cast. A parameter without a type that is cast to a domain is read as a value of that domain: one of the wrong
+    /// length is refused, where the cast would cut or pad it.
+    pub(super) fn expect_domain(
+        &mut self,
+        operand: &ast::Expr,
+        to: &SqlType,
+        data_type: &ast::DataType,
+        site: &Site<'_>,
+    ) -> Result<()> {
+        let (operand, to) = (unnested(operand), to.uncollated());
+        let element = to.without_array();
+        let has_length = element.typmod() != -1
+            && (element.is_string() || BIT.is(element) || VARBIT.is(element));
+        if has_length
+            && let Some(number) = self.untyped_parameter(operand)
+            && self.planner.domain(data_type)?.is_some()
+        {
+            self.expr(operand, site)?;
+            self.declare(number, to);
+        }
+        Ok(())
+    }
+
     /// A value that was cast to the type of this name, under the constraints that the name stands for.
     pub(super) fn constrained(&mut self, value: Typed, data_type: &ast::DataType) -> Result<Typed> {
         self.under(value, self.planner.domain(data_type)?)

@@ -246,6 +246,7 @@ impl Binder<'_> {
                     return as_any_array(self.expr(expr, site)?);
                 }
                 let ty = self.planner.sql_type(data_type)?;
+                self.expect_domain(expr, &ty, data_type, site)?;
                 let value = self.cast(expr, &ty, site)?;
                 self.constrained(value, data_type)
             }
