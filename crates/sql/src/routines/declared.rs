@@ -113,6 +113,30 @@ impl Catalog {
         }
     }
 
+    /// The same for a variable, which may also have it by `%TYPE`. `earlier`: those of the variables before this one.
+    pub fn variable_domain(
+        &self,
+        database: ObjectId,
+        path: &[String],
+        declared: &Declared,
+        earlier: &[Option<DomainUse>],
+    ) -> Option<DomainUse> {
+        match declared {
+            Declared::SameAs(variable) => earlier[*variable],
+            Declared::Column(name) => {
+                let [schema @ .., relation, column] = name.as_slice() else {
+                    return None;
+                };
+                let schema = schema.last().map(String::as_str);
+                match self.resolve(database, path, schema, relation)? {
+                    Relation::Table(table) => table.columns[table.column_position(column)?].domain,
+                    _ => None,
+                }
+            }
+            _ => self.declared_domain(database, path, declared),
+        }
+    }
+
     /// `earlier`: the types of the variables before this one.
     pub fn variable_type(
         &self,

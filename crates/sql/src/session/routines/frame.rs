@@ -207,9 +207,11 @@ impl Session {
         }
         let (program, instructions) = self.routines.bodies.of(callee)?;
         let types = callee.variable_types(&program, &catalog, self.database_oid, path)?;
-        let mut domains = Vec::new();
+        let (mut declared, mut domains) = (Vec::new(), Vec::new());
         for (id, (variable, sql_type)) in program.variables.iter().zip(&types).enumerate() {
-            let domain = catalog.declared_domain(self.database_oid, path, &variable.declared);
+            let domain =
+                catalog.variable_domain(self.database_oid, path, &variable.declared, &declared);
+            declared.push(domain);
             if domain.is_some() {
                 let rules = self
                     .analyser()
