@@ -375,14 +375,17 @@ impl Binder<'_> {
                 || reads_shape(argument)
                 || argument.is_unknown() && name.ends_with("multirange"))
             && let Ok(to) = SqlType::from_internal_name(name)
+            && super::type_calls::is_cast_by_call(&argument.ty, &to)
             && can_cast(&argument.ty, &to, CastContext::Explicit)
         {
             return self.coerce(argument.clone(), &to, true);
         }
-        let chosen = self.choose(overloads, &types, false)?.ok_or_else(|| {
-            let refusal = |given| super::missing::argument(self.planner, name, given);
-            (types.iter().find_map(refusal)).unwrap_or_else(|| undefined_function(name, &types))
-        })?;
+        let Some(chosen) = self.choose(overloads, &types, false)? else {
+            return self.column_call(name, &arguments)?.ok_or_else(|| {
+                let refusal = |given| super::missing::argument(self.planner, name, given);
+                (types.iter().find_map(refusal)).unwrap_or_else(|| undefined_function(name, &types))
+            });
+        };
         let returns = match &chosen.returns {
             SqlType::Numeric(None) => rounded_type(name, &chosen.arguments, &arguments),
             other => other.clone(),

@@ -122,13 +122,6 @@ pub(super) fn argument(planner: &Planner<'_>, function: &str, given: &SqlType) -
     if function.contains("multirange") && given.as_made_range().is_some() {
         return Some(multirange(function));
     }
-    if let SqlType::Composite(row) = given
-        && row.position(function).is_some()
-    {
-        return Some(Error::unsupported(format!(
-            "the column {function} as a function of its row"
-        )));
-    }
     let mut routines = planner.catalog.routines(planner.database);
     routines.find(|it| it.name == function)?;
     child_row(planner.catalog, given)

@@ -1,6 +1,6 @@
 //! `mood('happy')`: the name of a user's type, called with one value, is a cast (PostgreSQL's manual, section 4.2.9).
 
-use super::binder::Binder;
+use super::binder::{Binder, unnested};
 use super::expressions::Site;
 use super::names::object_name;
 use super::scope::Typed;
@@ -10,7 +10,7 @@ use crate::catalog::descriptor::{NamedType, ObjectId};
 use crate::functions::Registry;
 use sqlparser::ast;
 use std::sync::Arc;
-use types::{Result, SqlType};
+use types::{Error, Result, SqlType};
 
 /// The type and the value, if a call is such a cast where no routine takes it. Composite types are never called.
 pub(crate) fn called_type<'c>(
@@ -43,6 +43,11 @@ pub(crate) fn called_type<'c>(
     (is_own && !is_composite).then_some((found, value))
 }
 
+/// Whether a call of a type's name may mean this cast. No row becomes a string that way: `name(t)` is the column `t.name`.
+pub(super) fn is_cast_by_call(from: &SqlType, to: &SqlType) -> bool {
+    !from.is_record() || to.is_record()
+}
+
 fn is_built_in(name: &str) -> bool {
     name == "row"
         || !Registry::built_in().overloads(name).is_empty()
@@ -51,6 +56,23 @@ fn is_built_in(name: &str) -> bool {
 }
 
 impl Binder<'_> {
+    /// `f(t)` as the column `t.f` (manual, section 8.16.5), for a call that no function takes. `None`: there is no such column.
+    pub(super) fn column_call(&mut self, name: &str, arguments: &[Typed]) -> Result<Option<Typed>> {
+        let [row] = arguments else {
+            return Ok(None);
+        };
+        if !matches!(&row.ty, SqlType::Composite(own) if own.position(name).is_some()) {
+            return Ok(None);
+        }
+        // Its text would not follow the column when that is renamed.
+        let around = &self.planner.surrounding;
+        if around.is_definition || around.is_unchecked {
+            let what = format!("the column {name} as a function of its row in a definition");
+            return Err(Error::unsupported(what));
+        }
+        self.field(row.clone(), name).map(Some)
+    }
+
     /// `None`: the call is of a function.
     pub(super) fn type_call(
         &mut self,
@@ -58,9 +80,18 @@ impl Binder<'_> {
         site: &Site<'_>,
     ) -> Result<Option<Typed>> {
         let (planner, path) = (self.planner, &self.planner.settings.search_path);
-        let Some((_, value)) = called_type(planner.catalog, planner.database, path, call) else {
+        let Some((to, value)) = called_type(planner.catalog, planner.database, path, call) else {
             return Ok(None);
         };
+        if let ast::Expr::Identifier(_)
+        | ast::Expr::CompoundIdentifier(_)
+        | ast::Expr::QualifiedWildcard(..) = unnested(value)
+        {
+            let row = self.expr(value, site)?;
+            if !is_cast_by_call(&row.ty, &to.sql_type) {
+                return self.call(&to.name, vec![row]).map(Some);
+            }
+        }
         let cast = ast::Expr::Cast {
             kind: ast::CastKind::Cast,
             expr: Box::new(value.clone()),
