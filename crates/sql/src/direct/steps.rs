@@ -360,7 +360,9 @@ impl Sum {
             }
             (Sum::Numeric(sum), Datum::Numeric(v)) => *sum = sum.add(v)?,
             (Sum::Float4(sum), Datum::Float4(v)) => *sum += *v,
-            (Sum::Float8(sum), Datum::Float8(v)) => *sum += *v,
+            (Sum::Float8(sum), Datum::Float8(v)) => {
+                *sum = crate::functions::aggregates::checked_sum(*sum, *v)?
+            }
             _ => return Err(Error::internal("sum over another type")),
         }
         Ok(())

@@ -39,7 +39,7 @@ impl Floats {
                 frame.push_back(value);
                 Ok(())
             }
-            None => self.moments.add(value),
+            None => self.moments.add(value, self.result),
         }
     }
 
@@ -73,7 +73,7 @@ impl Floats {
         };
         let mut moments = Moments::default();
         for value in frame {
-            moments.add(*value)?;
+            moments.add(*value, self.result)?;
         }
         Ok(moments)
     }
@@ -133,9 +133,14 @@ struct Moments {
 }
 
 impl Moments {
-    fn add(&mut self, value: f64) -> Result<()> {
+    fn add(&mut self, value: f64, result: FloatResult) -> Result<()> {
         let before = self.sum;
         self.count += 1.0;
+        // Squares overflow long before a sum does.
+        if let FloatResult::Sum { .. } = result {
+            self.sum = checked_sum(before, value)?;
+            return Ok(());
+        }
         self.sum += value;
         if self.count == 1.0 {
             self.squares = if value.is_finite() { 0.0 } else { f64::NAN };
@@ -173,6 +178,16 @@ impl Moments {
             self.squares = f64::NAN;
         }
         Ok(())
+    }
+}
+
+/// 22003 if two finite numbers have no finite sum.
+#[inline]
+pub(crate) fn checked_sum(a: f64, b: f64) -> Result<f64> {
+    let sum = a + b;
+    match sum.is_infinite() && a.is_finite() && b.is_finite() {
+        true => Err(overflow()),
+        false => Ok(sum),
     }
 }
 

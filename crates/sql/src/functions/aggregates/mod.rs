@@ -7,6 +7,7 @@
 
 mod by_row;
 mod collected;
+mod float_sum;
 mod floats;
 mod fold;
 mod folded;
@@ -17,6 +18,7 @@ mod percentiles;
 mod vectors;
 
 pub use by_row::{Accumulator, RowAggregate};
+pub(crate) use floats::checked_sum;
 pub use pairs::OfPairs;
 
 use crate::query::coerce::numeric_shape;
@@ -118,6 +120,14 @@ pub fn resolve(name: &str, arguments: &[SqlType], distinct: bool) -> Result<Opti
             udaf: Arc::new(AggregateUDF::new_from_impl(folded)),
             arguments: vec![argument],
             returns,
+            distinct: false,
+        }));
+    }
+    if let ("sum", [T::Float8], false) = (name, arguments, distinct) {
+        return Ok(Some(OwnAggregate {
+            udaf: Arc::new(AggregateUDF::new_from_impl(float_sum::FloatSum::default())),
+            arguments: vec![T::Float8],
+            returns: T::Float8,
             distinct: false,
         }));
     }
