@@ -366,7 +366,7 @@ fn intervals(registry: &mut Registry) {
 // ---- AT TIME ZONE -----------------------------------------------------------------------------
 
 /// A zone given as an interval: its offset east.
-fn interval_zone(offset: &Interval) -> Result<TimeZone> {
+pub(super) fn interval_zone(offset: &Interval) -> Result<TimeZone> {
     if offset.months != 0 || offset.days != 0 {
         return Err(invalid(format!(
             "interval time zone \"{offset}\" must not include months or days"

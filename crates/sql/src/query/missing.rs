@@ -52,20 +52,17 @@ pub(crate) fn function(name: &str) -> Option<Error> {
 /// Calls that PostgreSQL 18 takes and that are not here, of names that are: the number of arguments, and the type of the first
 /// where that matters.
 const CALLS: &[(&str, usize, Option<&str>)] = &[
-    ("bit_and bit_or bit_xor", 1, Some("bit")),
     (
         "interval like numeric time timestamp timestamptz timetz xmlexists",
         2,
         None,
     ),
     ("bit bpchar varbit varchar", 3, None),
-    ("generate_series overlaps", 4, None),
+    ("overlaps", 4, None),
     ("overlay", 3, Some("bit")),
     ("overlay", 4, Some("bit")),
     ("pg_create_logical_replication_slot", 5, None),
     ("pg_lsn", 1, Some("numeric")),
-    ("timezone", 1, Some("time with time zone")),
-    ("timezone", 2, Some("interval")),
 ];
 
 /// Of a call that was not found.

@@ -51,14 +51,17 @@ enum Step {
 }
 
 impl Series {
-    /// The series of `from`, `to` and perhaps a step.
+    /// The series of `from`, `to`, perhaps a step, and perhaps the zone in which days are counted.
     pub fn new(context: &StatementContext, arguments: &[Datum]) -> Result<Series> {
         let (from, to, step) = match arguments {
             [from, to] => (from, to, None),
-            [from, to, step] => (from, to, Some(step)),
+            [from, to, step] | [from, to, step, _] => (from, to, Some(step)),
             _ => return Err(Error::internal("a series without bounds")),
         };
-        let zone = || super::casts::format_context(&context.settings).time_zone;
+        let zone = || match arguments.get(3).and_then(Datum::as_str) {
+            Some(name) => TimeZone::parse(name),
+            None => Ok(super::casts::format_context(&context.settings).time_zone),
+        };
         let step = match (from, step) {
             (Datum::Int4(_) | Datum::Int8(_), None) => Step::Integer(1),
             (Datum::Int4(_), Some(Datum::Int4(step))) => Step::Integer(i64::from(*step)),
@@ -66,7 +69,7 @@ impl Series {
             (Datum::Numeric(_), None) => Step::Numeric(Numeric::from(1i64)),
             (Datum::Numeric(_), Some(Datum::Numeric(step))) => Step::Numeric(step.clone()),
             (Datum::Timestamp(_), Some(Datum::Interval(step))) => Step::Time(*step),
-            (Datum::TimestampTz(_), Some(Datum::Interval(step))) => Step::ZonedTime(*step, zone()),
+            (Datum::TimestampTz(_), Some(Datum::Interval(step))) => Step::ZonedTime(*step, zone()?),
             _ => return Err(Error::internal("a series of mixed types")),
         };
         let finite = |datum: &Datum| match datum {

@@ -205,7 +205,7 @@ impl Binder<'_> {
                 )
                 .hint("Could not choose a best candidate function. You might need to add explicit type casts."))
             }
-            ("generate_series", 2 | 3) => {
+            ("generate_series", 2..=4) => {
                 let element =
                     series_type(&types).ok_or_else(|| undefined_function(name, &types))?;
                 let step = if element.is_numeric() {
@@ -216,7 +216,7 @@ impl Binder<'_> {
                 let mut bound = Vec::new();
                 let mut bound_types = Vec::new();
                 for (index, argument) in arguments.into_iter().enumerate() {
-                    let to = if index < 2 { &element } else { &step };
+                    let to = [&element, &element, &step, &SqlType::Text][index];
                     let typed = self.coerce(argument, to, false)?;
                     bound_types.push(typed.ty);
                     bound.push(typed.expr);
@@ -269,6 +269,13 @@ fn series_type(types: &[SqlType]) -> Option<SqlType> {
             .get(2)
             .is_none_or(|t| can_cast(t, to, CastContext::Implicit))
     };
+    if let Some(zone) = types.get(3) {
+        let (to, names_zone) = (
+            T::TimestampTz(None),
+            can_cast(zone, &T::Text, CastContext::Implicit),
+        );
+        return (names_zone && fits(&to) && step_fits(&T::Interval(None))).then_some(to);
+    }
     if matches!(types.get(2), Some(T::Interval(_))) || ends.iter().any(T::is_datetime) {
         let with_zone = ends.iter().any(|t| matches!(t, T::TimestampTz(_)));
         // Dates alone, and ends without a type, resolve to timestamp with time zone, the preferred type.

@@ -3,11 +3,12 @@
 use super::fold::Fold;
 use super::folded::FoldKind;
 use crate::functions::json::JsonWriter;
+use crate::functions::packed::Bitwise;
 use crate::functions::records::ON_A_NEW_LINE;
 use crate::functions::sql_json::duplicate_key;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use types::packed::{Value, multirange::Multirange};
+use types::packed::{Value, bits::Bits, multirange::Multirange};
 use types::{Datum, Error, FormatContext, Jsonb, Result, SqlState, SqlType};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -36,6 +37,8 @@ pub(super) enum Kind {
     Joined,
     Sum(FoldKind),
     Xor,
+    /// `bit_and` and its kin over bit strings.
+    Bits(Bitwise),
 }
 
 /// A row of a group: the call's arguments.
@@ -156,6 +159,13 @@ impl Kind {
                     SqlType::Int4 => Datum::Int4(bits as i32),
                     _ => Datum::Int8(bits),
                 })
+            }
+            Kind::Bits(operation) => {
+                let mut all = Bits::fixed(Bits::unpack(&value(first, 0)?)?.bits);
+                for other in rows.iter().skip(1).flatten() {
+                    all = operation.of(all, Bits::unpack(other)?)?;
+                }
+                Ok(all.pack())
             }
             Kind::CountPairs => Ok(Datum::Null),
         }

@@ -21,6 +21,7 @@ pub use by_row::{Accumulator, RowAggregate};
 pub(crate) use floats::checked_sum;
 pub use pairs::OfPairs;
 
+use super::packed::Bitwise;
 use crate::query::coerce::numeric_shape;
 use collected::Collected;
 use datafusion::logical_expr::AggregateUDF;
@@ -28,6 +29,7 @@ use floats::FloatResult;
 use folded::{FoldKind, Folded};
 use kind::Kind;
 use std::sync::Arc;
+use types::packed::bits::{BIT, VARBIT};
 use types::packed::vector::Precision;
 use types::{Error, Result, SqlType};
 
@@ -158,6 +160,14 @@ pub fn resolve(name: &str, arguments: &[SqlType], distinct: bool) -> Result<Opti
         // Over groups, DataFusion's overlooks DISTINCT.
         ("bit_xor", [ty]) if distinct && ty.is_integer() => {
             (Kind::Xor, vec![ty.clone()], ty.clone())
+        }
+        ("bit_and" | "bit_or" | "bit_xor", [ty]) if BIT.is(ty) || VARBIT.is(ty) => {
+            let operation = match name {
+                "bit_and" => Bitwise::And,
+                "bit_or" => Bitwise::Or,
+                _ => Bitwise::Xor,
+            };
+            (Kind::Bits(operation), vec![ty.clone()], BIT.sql_type())
         }
         ("regr_count", [_, _]) => (Kind::CountPairs, vec![T::Float8; 2], T::Int8),
         ("mode", [ty]) => (Kind::Mode, vec![plain(ty)], plain(ty)),

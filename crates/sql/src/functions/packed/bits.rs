@@ -55,15 +55,15 @@ pub(super) fn register(d: &mut Definitions<'_>) {
 fn operators(d: &mut Definitions<'_>) {
     d.strict(
         "op &(bit, bit) bit",
-        typed!(|a: Bits, b: Bits| pairwise(a, b, "AND", |(a, b)| a & b)?),
+        typed!(|a: Bits, b: Bits| Bitwise::And.of(a, b)?),
     );
     d.strict(
         "op |(bit, bit) bit",
-        typed!(|a: Bits, b: Bits| pairwise(a, b, "OR", |(a, b)| a | b)?),
+        typed!(|a: Bits, b: Bits| Bitwise::Or.of(a, b)?),
     );
     d.strict(
         "op #(bit, bit) bit",
-        typed!(|a: Bits, b: Bits| pairwise(a, b, "XOR", |(a, b)| a ^ b)?),
+        typed!(|a: Bits, b: Bits| Bitwise::Xor.of(a, b)?),
     );
     d.strict(
         "op ~u(bit) bit",
@@ -86,14 +86,30 @@ fn operators(d: &mut Definitions<'_>) {
     );
 }
 
-fn pairwise(a: Bits, b: Bits, verb: &str, join: fn((bool, bool)) -> bool) -> Result<Bits> {
-    if a.bits.len() != b.bits.len() {
-        return Err(Error::new(
-            SqlState::STRING_DATA_LENGTH_MISMATCH,
-            format!("cannot {verb} bit strings of different sizes"),
-        ));
+/// What operators and aggregates do with the bits at one place of two strings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(in crate::functions) enum Bitwise {
+    And,
+    Or,
+    Xor,
+}
+
+impl Bitwise {
+    /// 22026 unless both are equally long.
+    pub fn of(self, a: Bits, b: Bits) -> Result<Bits> {
+        let (verb, join): (_, fn((bool, bool)) -> bool) = match self {
+            Bitwise::And => ("AND", |(a, b)| a & b),
+            Bitwise::Or => ("OR", |(a, b)| a | b),
+            Bitwise::Xor => ("XOR", |(a, b)| a ^ b),
+        };
+        if a.bits.len() != b.bits.len() {
+            return Err(Error::new(
+                SqlState::STRING_DATA_LENGTH_MISMATCH,
+                format!("cannot {verb} bit strings of different sizes"),
+            ));
+        }
+        Ok(Bits::fixed(a.bits.into_iter().zip(b.bits).map(join)))
     }
-    Ok(Bits::fixed(a.bits.into_iter().zip(b.bits).map(join)))
 }
 
 fn shifted(a: &Bits, left: isize) -> Bits {

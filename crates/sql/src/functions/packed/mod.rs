@@ -13,6 +13,8 @@ mod ranges;
 pub(super) mod search;
 mod timetz;
 
+pub(super) use bits::Bitwise;
+
 pub(super) fn register(registry: &mut Registry) {
     let d = &mut Definitions::new(registry, Volatility::Immutable);
     bits::register(d);

@@ -1,5 +1,6 @@
 //! `time with time zone`: CURRENT_TIME, AT TIME ZONE, EXTRACT, and sums with intervals and dates.
 
+use crate::functions::datetime::interval_zone;
 use crate::functions::define::*;
 use crate::functions::typed::typed;
 use types::datetime::{MICROS_PER_SECOND, check_timestamp, date_is_finite, date_to_timestamp};
@@ -35,6 +36,10 @@ pub(super) fn register(d: &mut Definitions<'_>) {
         "op -(timetz, interval) timetz",
         typed!(|a: TimeTz, by: Interval| later(a, -(by.micros % MICROS_PER_DAY))),
     );
+    d.strict(
+        "timezone(interval, timetz) timetz",
+        typed!(|offset: Interval, a: TimeTz| in_zone(a, &interval_zone(&offset)?, 0)),
+    );
 }
 
 pub(super) fn register_stable(d: &mut Definitions<'_>) {
@@ -50,12 +55,26 @@ pub(super) fn register_stable(d: &mut Definitions<'_>) {
     d.strict(
         "timezone(text, timetz) timetz",
         typed!(context, |name: &str, a: TimeTz| {
-            let east_seconds =
-                TimeZone::parse(name)?.offset_at(context.settings.transaction_micros);
-            let by = i64::from(east_seconds - a.east_seconds) * MICROS_PER_SECOND;
-            later(TimeTz { east_seconds, ..a }, by)
+            in_zone(
+                a,
+                &TimeZone::parse(name)?,
+                context.settings.transaction_micros,
+            )
         }),
     );
+    d.strict(
+        "timezone(timetz) timetz",
+        typed!(context, |a: TimeTz| {
+            in_zone(a, &zone(context), context.settings.transaction_micros)
+        }),
+    );
+}
+
+/// The same moment, with the offset that the zone has at `instant`.
+fn in_zone(a: TimeTz, zone: &TimeZone, instant: i64) -> TimeTz {
+    let east_seconds = zone.offset_at(instant);
+    let by = i64::from(east_seconds - a.east_seconds) * MICROS_PER_SECOND;
+    later(TimeTz { east_seconds, ..a }, by)
 }
 
 fn on_day(day: i32, time: &TimeTz) -> Result<Datum> {
