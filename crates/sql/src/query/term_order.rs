@@ -2,9 +2,10 @@
 //!
 //! PostgreSQL tests cheap terms first (`order_qual_clauses`). So `value::int > 5 AND kind = 'number'` converts only numbers there, and
 //! programs rely on that without knowing. Here the terms that cannot fail come first.
+//! Those that read a `json`, and fail only for `\u0000` in it, come next.
 //!
-//! **Guarantee:** the terms that may fail stay in the order written; `\u0000` in a `json` is the one failure that is not
-//! foreseen. Only the terms of one written condition change places, so none overtakes a policy.
+//! **Guarantee:** the other terms that may fail stay in the order written. Only the terms of one written condition change places,
+//! so none overtakes a policy.
 
 use super::CastUdf;
 use super::expressions::balanced;
@@ -46,17 +47,42 @@ const MATCHING: [&str; 5] = ["op !~", "op !~*", "op ~", "op ~*", "pg_input_is_va
 /// So many terms of an OR's first alternative are looked for in the others.
 const MAX_SHARED: usize = 16;
 
+/// For which rows a term may fail, in the order in which terms are tested.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Risk {
+    None,
+    ZeroInJson,
+    Any,
+}
+
+impl Risk {
+    fn of(term: &Expr) -> Risk {
+        let reads_json = |part: &Expr| {
+            let Expr::ScalarFunction(call) = part else {
+                return Ok(false);
+            };
+            let own = FunctionUdf::of(&call.func);
+            Ok(own.is_some_and(|it| it.argument_types.contains(&SqlType::Json)))
+        };
+        if has_failing_part(term) {
+            Risk::Any
+        } else if term.exists(reads_json).unwrap_or(true) {
+            Risk::ZeroInJson
+        } else {
+            Risk::None
+        }
+    }
+}
+
 /// The same condition, with its terms in the order in which they are to be tested. One with a volatile call stays as it is.
 pub(crate) fn safe_terms_first(condition: Expr) -> Expr {
     let terms = split_conjunction(&condition);
-    if terms.len() < 2
-        || terms.into_iter().map(has_failing_part).is_sorted()
-        || !is_repeatable(&condition)
+    if terms.len() < 2 || terms.into_iter().map(Risk::of).is_sorted() || !is_repeatable(&condition)
     {
         return condition;
     }
     let mut terms = split_conjunction_owned(condition);
-    terms.sort_by_cached_key(has_failing_part);
+    terms.sort_by_cached_key(Risk::of);
     balanced(terms, Operator::And)
 }
 
