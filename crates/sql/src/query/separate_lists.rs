@@ -3,7 +3,7 @@
 //! DataFusion 55 merges two lists over one operand as sets of *expressions* (`findings/datafusion-merges-in-lists.sh`). So
 //! `1 IN (a, b) AND 1 IN (c, d)` is false for it, a NULL in a list or as the operand gives true or false, and it does the same to
 //! the lists that it makes of `a = 1 OR a = 2`. No setting turns that off. So each operand has an alias of its own while the rule
-//! runs, and no two are equal. Only tests that merge rightly are left as they are: see [`merges_rightly`].
+//! runs, and no two different tests have equal ones. Only tests that merge rightly are left as they are: see [`merges_rightly`].
 
 use super::expressions::{balanced, binary_expr};
 use super::predicates::operators_of_in;
@@ -19,6 +19,8 @@ use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 
 /// No name from a client has a zero byte.
 const ALIAS_PREFIX: &str = "\0tested ";
+/// Each term is compared with so many of the first ones.
+const MAX_ORIGINALS: usize = 64;
 
 /// The rule.
 #[derive(Debug)]
@@ -114,25 +116,48 @@ fn merges_rightly(test: &Expr) -> bool {
 }
 
 /// `is_filter`: NULL is as good as false for the whole of `expr`.
+///
+/// Terms that are repeated within the same ANDs and ORs get the same aliases. Otherwise DataFusion would find only `b` to be common in
+/// `a AND b OR a AND b`, and take it out to the front of its guard.
 fn with_aliases(expr: Expr, is_filter: bool, aliases: &mut usize) -> Result<Transformed<Expr>> {
-    if !is_filter {
-        return expr.transform_up(|it| Ok(with_alias(it, aliases)));
-    }
+    let (mut originals, mut starts) = (originals(&expr)?.into_iter(), Vec::new());
     expr.transform_down(|term| {
-        if let Expr::BinaryExpr(BinaryExpr {
-            op: Operator::And | Operator::Or,
-            ..
-        }) = term
-        {
+        if is_junction(&term) {
             return Ok(Transformed::no(term));
         }
-        let mut term = match merges_rightly(&term) {
-            true => term.map_children(|it| with_aliases(it, false, aliases))?,
-            false => with_aliases(term, false, aliases)?,
-        };
-        term.tnr = TreeNodeRecursion::Jump;
-        Ok(term)
+        starts.push(*aliases);
+        let mut again = originals.next().flatten().map(|at| starts[at]);
+        let aliases = again.as_mut().unwrap_or(&mut *aliases);
+        let stays = is_filter && merges_rightly(&term);
+        let mut term = term
+            .map_children(|it| with_aliases(it, false, aliases))?
+            .data;
+        if !stays {
+            term = with_alias(term, aliases).data;
+        }
+        Ok(Transformed::new(term, true, TreeNodeRecursion::Jump))
     })
+}
+
+/// For each term of ANDs and ORs, the place of an earlier one that is equal.
+fn originals(expr: &Expr) -> Result<Vec<Option<usize>>> {
+    let mut terms: Vec<&Expr> = Vec::new();
+    expr.apply(|part| {
+        if is_junction(part) {
+            return Ok(TreeNodeRecursion::Continue);
+        }
+        terms.push(part);
+        Ok(TreeNodeRecursion::Jump)
+    })?;
+    let original = |(at, term): (usize, &&Expr)| {
+        let earlier = &terms[..at.min(MAX_ORIGINALS)];
+        (earlier.iter().position(|it| it == term)).filter(|_| !term.is_volatile())
+    };
+    Ok(terms.iter().enumerate().map(original).collect())
+}
+
+fn is_junction(expr: &Expr) -> bool {
+    matches!(expr, Expr::BinaryExpr(pair) if matches!(pair.op, Operator::And | Operator::Or))
 }
 
 fn with_alias(mut expr: Expr, aliases: &mut usize) -> Transformed<Expr> {
