@@ -119,13 +119,18 @@ pub fn same_values(a: &[Datum], b: &[Datum], positions: &[usize]) -> bool {
         .all(|position| crate::functions::comparison::same(&a[*position], &b[*position], false))
 }
 
-/// Whether a value is written differently, though it may be equal: by `citext`, a nondeterministic collation, or as `1.0` is to `1.00`.
-fn is_respelled(a: &[Datum], b: &[Datum], positions: &[usize]) -> bool {
-    positions.iter().any(|at| match (&a[*at], &b[*at]) {
+/// Whether a value is written differently, though it may be equal: by `citext`, a nondeterministic collation, as `1.0` is to `1.00`,
+/// or as a day is to 24 hours.
+fn is_respelled(a: &Datum, b: &Datum) -> bool {
+    let in_part = |a: &[Datum], b: &[Datum]| a.iter().zip(b).any(|(a, b)| is_respelled(a, b));
+    match (a, b) {
         (Datum::Packed(a), Datum::Packed(b)) => a.bytes != b.bytes,
         (Datum::Numeric(a), Datum::Numeric(b)) => a.scale() != b.scale(),
+        (Datum::Interval(a), Datum::Interval(b)) => (a.months, a.days) != (b.months, b.days),
+        (Datum::Array(a), Datum::Array(b)) => in_part(&a.elements, &b.elements),
+        (Datum::Record(a), Datum::Record(b)) => in_part(&a.values, &b.values),
         _ => false,
-    })
+    }
 }
 
 impl<'a> Writer<'a> {
@@ -258,7 +263,7 @@ impl<'a> Writer<'a> {
             let columns = &incoming.key.referenced_columns;
             if !same_values(old, &new, columns)
                 || incoming.key.on_update != ReferentialAction::NoAction
-                    && is_respelled(old, &new, columns)
+                    && columns.iter().any(|at| is_respelled(&old[*at], &new[*at]))
             {
                 self.pending.push_back(Pending::Parent {
                     table: prepared.table.oid,
