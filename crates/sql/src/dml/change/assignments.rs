@@ -39,9 +39,7 @@ pub fn each_assignment(
             ast::AssignmentTarget::Tuple(names) => {
                 let values = sources(&assignment.value, names.len())?;
                 if values.len() != names.len() {
-                    return Err(Error::syntax(
-                        "number of columns does not match number of values",
-                    ));
+                    return Err(wrong_count());
                 }
                 for (name, value) in names.iter().zip(&values) {
                     one(name, value)?;
@@ -98,6 +96,13 @@ fn sources(value: &ast::Expr, count: usize) -> Result<Vec<ast::Expr>> {
             ));
         }
     };
+    // How many columns a `*` has is not known here.
+    if let ast::SetExpr::Select(select) = &*query.body
+        && select.projection.len() != count
+        && select.projection.iter().all(is_one_column)
+    {
+        return Err(wrong_count());
+    }
     let names: Vec<String> = (1..=count).map(|n| format!("c{n}")).collect();
     let list = names.join(", ");
     let columns = names.iter().map(|name| {
@@ -106,6 +111,19 @@ fn sources(value: &ast::Expr, count: usize) -> Result<Vec<ast::Expr>> {
         Ok(ast::Expr::Subquery(column))
     });
     columns.collect()
+}
+
+fn is_one_column(item: &ast::SelectItem) -> bool {
+    match item {
+        ast::SelectItem::UnnamedExpr(expr) | ast::SelectItem::ExprWithAlias { expr, .. } => {
+            !crate::query::records::expands(expr)
+        }
+        _ => false,
+    }
+}
+
+fn wrong_count() -> Error {
+    Error::syntax("number of columns does not match number of values")
 }
 
 /// 428C9 for a column that computes its values itself.
