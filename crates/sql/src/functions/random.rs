@@ -9,10 +9,12 @@ use crate::context::StatementContext;
 use parking_lot::Mutex;
 use rand_xoshiro::Xoroshiro128StarStar;
 use rand_xoshiro::rand_core::{RngCore, SeedableRng};
-use types::{Datum, Error, Numeric, Result};
+use types::{Datum, Error, Numeric, Result, SqlState};
 
 /// The name of the function that sets a seed.
 pub(crate) const SET_SEED: &str = "setseed";
+/// The parameter that does the same. No value of it is kept.
+pub(crate) const SEED_PARAMETER: &str = "seed";
 /// Random fractions are multiples of 2^-52, and a seed has as many bits.
 const FRACTION_BITS: u32 = 52;
 
@@ -72,9 +74,33 @@ fn set_seed(context: &StatementContext, seed: f64) -> Result<()> {
     }
     let seeded = context.effects.seeded();
     let seeded = seeded.ok_or_else(|| Error::unsupported("setseed() in this place"))?;
+    begin(seeded, seed);
+    Ok(())
+}
+
+/// `SET seed`. `None`: RESET, which is refused.
+pub(crate) fn set_seed_parameter(seeded: &Seeded, value: Option<&str>) -> Result<()> {
+    let Some(value) = value else {
+        let message = "parameter \"seed\" cannot be reset";
+        return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    };
+    match value.trim().parse::<f64>() {
+        Ok(seed) if (-1.0..=1.0).contains(&seed) => {
+            begin(seeded, seed);
+            Ok(())
+        }
+        Ok(seed) => Err(invalid(format!(
+            "{seed} is outside the valid range for parameter \"seed\" (-1 .. 1)"
+        ))),
+        Err(_) => Err(invalid(format!(
+            "invalid value for parameter \"seed\": \"{value}\""
+        ))),
+    }
+}
+
+fn begin(seeded: &Seeded, seed: f64) {
     let whole = (((1_u64 << FRACTION_BITS) - 1) as f64 * seed) as i64;
     *seeded.lock() = Some(Xoroshiro128StarStar::seed_from_u64(whole as u64));
-    Ok(())
 }
 
 fn bits(context: &StatementContext) -> u64 {

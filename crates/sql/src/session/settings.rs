@@ -107,6 +107,9 @@ impl Settings {
 
     /// The value as SHOW prints it: times with the largest unit that holds them whole.
     pub fn shown(&self, name: &str) -> Option<String> {
+        if name.eq_ignore_ascii_case(crate::functions::random::SEED_PARAMETER) {
+            return Some("unavailable".into());
+        }
         let value = self.get(name)?;
         let kind = definition(&name.to_ascii_lowercase()).map(|d| d.kind);
         Some(match (kind, value.parse::<u64>()) {

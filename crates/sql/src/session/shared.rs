@@ -10,7 +10,7 @@ use crate::catalog::Catalog;
 use crate::catalog::descriptor::ObjectId;
 use crate::cluster::{ClusterActions, ClusterStatus};
 use crate::context::{CancelToken, ExprSettings, SessionEffects};
-use crate::functions::random::Seeded;
+use crate::functions::random::{SEED_PARAMETER, Seeded, set_seed_parameter};
 use crate::instance::Instance;
 use crate::monitor::Use;
 use crate::monitor::tally::Tally;
@@ -115,6 +115,20 @@ impl SessionShared {
     pub(super) fn begin_transaction(&self, txn: txn::TxnId) {
         self.own_id.begin_transaction(txn);
         self.has_drawn.store(false, Ordering::Relaxed);
+    }
+
+    /// SET, or without a value RESET.
+    pub(super) fn set(
+        &self,
+        catalog: &Catalog,
+        name: &str,
+        value: Option<&str>,
+        local: bool,
+    ) -> Result<()> {
+        match name.eq_ignore_ascii_case(SEED_PARAMETER) {
+            true => set_seed_parameter(&self.seeded, value),
+            false => self.with_settings(|settings| settings.set(catalog, name, value, local)),
+        }
     }
 
     /// Changes settings.
@@ -378,10 +392,8 @@ impl SessionEffects for Effects {
 
     fn set_setting(&self, name: &str, value: Option<&str>, local: bool) -> Result<String> {
         self.shared.modes.refuse_function(name, value)?;
-        self.shared.with_settings(|settings| {
-            settings.set(&self.catalog, name, value, local)?;
-            settings.show(name)
-        })
+        self.shared.set(&self.catalog, name, value, local)?;
+        self.shared.settings.lock().show(name)
     }
 }
 

@@ -408,10 +408,10 @@ impl Session {
         if let (Some(_), SetValue::Text(text)) = (&self.active, value) {
             self.apply_modes(modes::set_by_name(name, text))?;
         }
-        self.shared.with_settings(|settings| match value {
-            SetValue::Default => settings.set(&catalog, name, None, local),
-            SetValue::Text(text) => settings.set(&catalog, name, Some(text), local),
-        })?;
+        match value {
+            SetValue::Default => self.shared.set(&catalog, name, None, local)?,
+            SetValue::Text(text) => self.shared.set(&catalog, name, Some(text), local)?,
+        }
         if local && !self.counts_as_block() {
             self.warn(
                 SqlState::NO_ACTIVE_SQL_TRANSACTION,
