@@ -195,7 +195,14 @@ impl OfTypes {
             }
         }
         for table in d.catalog.tables(d.database) {
-            if table.of_type == Some(oid) && plan.tables.insert(table.oid) {
+            let mut keys = table.partitioning.iter().flat_map(|it| &it.keys);
+            let is_in_key = keys.any(|key| match key {
+                IndexKey::Expression(text, sql_type) => {
+                    mentions(text, oid) || is_collated(sql_type)
+                }
+                IndexKey::Column(at) => is_collated(&table.columns[*at].sql_type),
+            });
+            if (is_in_key || table.of_type == Some(oid)) && plan.tables.insert(table.oid) {
                 found(plan, format!("table {}", table.name));
                 plan.depend_on_table(d, table)?;
             }
