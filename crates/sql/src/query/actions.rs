@@ -70,7 +70,7 @@ pub(super) fn check_places(plan: &LogicalPlan, acts: &Action) -> Result<()> {
         node.apply_to_expressions(|expr| {
             elsewhere |= match is_root && is_one_row(node) {
                 true => !is_plain(expr)?,
-                false => has_call(expr)?,
+                false => has_action(expr)?,
             };
             Ok(TreeNodeRecursion::Continue)
         })
@@ -108,11 +108,11 @@ fn is_plain(expr: &Expr) -> DfResult<bool> {
                 .collect::<DfResult<Vec<_>>>()
                 .map(|all| !all.contains(&false))
         }
-        other => has_call(other).map(|found| !found),
+        other => has_action(other).map(|found| !found),
     }
 }
 
-fn has_call(expr: &Expr) -> DfResult<bool> {
+fn has_action(expr: &Expr) -> DfResult<bool> {
     expr.exists(|expr| {
         Ok(match expr {
             Expr::ScalarFunction(function) => Action::of_full_name(function.func.name()).is_some(),

@@ -60,10 +60,15 @@ fn guard_step(step: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
 /// A filter's terms without calls also stand by themselves: so they have estimates, and can go to other nodes.
 fn behind_plain_terms(condition: Expr) -> Result<Expr> {
     let terms = split_conjunction(&condition);
-    if !terms.iter().skip(1).any(|it| has_call(it)) {
+    if !terms.iter().skip(1).any(|it| has_guarded_call(it)) {
         return as_test(condition);
     }
-    let mut all = Vec::from_iter(terms.into_iter().filter(|it| !has_call(it)).cloned());
+    let mut all = Vec::from_iter(
+        terms
+            .into_iter()
+            .filter(|it| !has_guarded_call(it))
+            .cloned(),
+    );
     all.push(as_test(condition)?);
     Ok(balanced(all, Operator::And))
 }
@@ -144,7 +149,7 @@ fn in_turn(condition: Expr, value: bool) -> Expr {
     let mut turns: Vec<Vec<Expr>> = Vec::new();
     for term in split_binary_owned(condition, operator) {
         match turns.last_mut() {
-            Some(last) if !has_call(&term) => last.push(in_turn(term, value)),
+            Some(last) if !has_guarded_call(&term) => last.push(in_turn(term, value)),
             _ => turns.push(vec![in_turn(term, value)]),
         }
     }
@@ -179,11 +184,11 @@ fn junction(expr: &Expr) -> Option<&BinaryExpr> {
 }
 
 fn needs_guard(expr: &Expr) -> bool {
-    let guards = |part: &Expr| Ok(junction(part).is_some_and(|pair| has_call(&pair.right)));
+    let guards = |part: &Expr| Ok(junction(part).is_some_and(|pair| has_guarded_call(&pair.right)));
     expr.exists(guards).unwrap_or(true)
 }
 
-fn has_call(term: &Expr) -> bool {
+fn has_guarded_call(term: &Expr) -> bool {
     let is_call = |part: &Expr| {
         Ok(matches!(part, Expr::ScalarFunction(call) if !ARITHMETIC.contains(&call.name())))
     };

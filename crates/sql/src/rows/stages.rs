@@ -185,7 +185,7 @@ impl Search {
             } => Some(below.min(Calls::BeforeRows)),
             Step::Limit(_) => (below < Calls::AmongRows && !step_calls(step)).then_some(below),
             Step::Hash { keys, probes } => {
-                (!keys.iter().chain(probes).any(has_call)).then_some(below)
+                (!keys.iter().chain(probes).any(needs_stage)).then_some(below)
             }
             _ => Some(below),
         }
@@ -212,7 +212,7 @@ impl Search {
 
     fn plain_values<'v>(&mut self, values: impl IntoIterator<Item = &'v Value>) -> Option<Calls> {
         for value in values {
-            require(!has_call(&value.scalar))?;
+            require(!needs_stage(&value.scalar))?;
             value
                 .subqueries
                 .iter()
@@ -228,7 +228,7 @@ impl Search {
     /// No draw passes: it would not take its turn among the calls.
     fn subquery(&mut self, subquery: &Subquery) -> Option<()> {
         let guards = subquery.guards.iter().map(|(guard, _)| guard);
-        require(!guards.chain(subquery.operand()).any(has_call))?;
+        require(!guards.chain(subquery.operand()).any(needs_stage))?;
         self.plain_node(&subquery.query()?.1.node)
     }
 }
@@ -385,14 +385,14 @@ fn handed_on(top: &Node) -> Vec<Slot> {
         .collect()
 }
 
-fn has_call(scalar: &Scalar) -> bool {
+fn needs_stage(scalar: &Scalar) -> bool {
     scalar.waits() || !sites_of(scalar).is_empty()
 }
 
 fn step_calls(step: &Step) -> bool {
     match step {
-        Step::Limit(limit) => limit.skip.iter().chain(&limit.fetch).any(has_call),
-        _ => step.values().iter().any(|it| has_call(&it.scalar)),
+        Step::Limit(limit) => limit.skip.iter().chain(&limit.fetch).any(needs_stage),
+        _ => step.values().iter().any(|it| needs_stage(&it.scalar)),
     }
 }
 

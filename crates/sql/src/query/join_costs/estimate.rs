@@ -173,7 +173,7 @@ impl Estimate {
         let mut by_column = BTreeMap::<usize, Vec<Term>>::new();
         for term in split_conjunction(condition) {
             match columns_of(term)[..] {
-                [only] if !has_call(term) => {
+                [only] if !has_any_call(term) => {
                     by_column.entry(only).or_default().push(Arc::clone(term))
                 }
                 _ => self.rows *= UNKNOWN_SHARE,
@@ -279,7 +279,7 @@ fn has_effects(step: &Plan) -> bool {
 }
 
 /// A call may fail, take long, or tell others of its arguments. So it gets no rows that it would not get without this rule.
-pub(super) fn has_call(term: &Term) -> bool {
+pub(super) fn has_any_call(term: &Term) -> bool {
     let is_call = |it: &Term| Ok(it.downcast_ref::<ScalarFunctionExpr>().is_some());
     term.exists(is_call).unwrap_or(true)
 }

@@ -3,7 +3,7 @@
 //!
 //! The columns of all inputs are numbered through, and conditions name them by those *numbers*.
 
-use super::estimate::{Estimate, columns_of, has_call, renumbered};
+use super::estimate::{Estimate, columns_of, has_any_call, renumbered};
 use super::{Chooser, Plan, Term};
 use datafusion::arrow::datatypes::Schema;
 use datafusion::common::{JoinSide, JoinType, NullEquality, Result};
@@ -234,8 +234,10 @@ fn is_movable(join: &HashJoinExec) -> bool {
     *join.join_type() == JoinType::Inner
         && join.null_equality() == NullEquality::NullEqualsNothing
         && join.fetch().is_none()
-        && keys.all(|it| !has_call(it) && columns_of(it).len() == 1)
-        && join.filter().is_none_or(|it| !has_call(it.expression()))
+        && keys.all(|it| !has_any_call(it) && columns_of(it).len() == 1)
+        && join
+            .filter()
+            .is_none_or(|it| !has_any_call(it.expression()))
 }
 
 /// Their places in the input, if the step neither computes nor renames.

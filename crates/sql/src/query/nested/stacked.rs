@@ -30,7 +30,7 @@ fn taken_apart(projection: Projection, names: &mut usize) -> DfResult<LogicalPla
         let name = NamePreserver::new_for_projection().save(&item);
         let changed = item.transform_down(|part| match part {
             Expr::ScalarFunction(mut call) if call.func.as_async().is_some() => {
-                for argument in call.args.iter_mut().filter(|it| has_call(it)) {
+                for argument in call.args.iter_mut().filter(|it| has_async_call(it)) {
                     *names += 1;
                     let alias = format!("argument#{names}");
                     let column = Expr::Column(Column::new_unqualified(alias.clone()));
@@ -48,11 +48,12 @@ fn taken_apart(projection: Projection, names: &mut usize) -> DfResult<LogicalPla
 }
 
 fn has_stacked_calls(expr: &Expr) -> bool {
-    let is_stacked = |part: &Expr| Ok(arguments_of(part).is_some_and(|it| it.iter().any(has_call)));
+    let is_stacked =
+        |part: &Expr| Ok(arguments_of(part).is_some_and(|it| it.iter().any(has_async_call)));
     matches!(expr.exists(is_stacked), Ok(true))
 }
 
-fn has_call(expr: &Expr) -> bool {
+fn has_async_call(expr: &Expr) -> bool {
     matches!(expr.exists(|it| Ok(arguments_of(it).is_some())), Ok(true))
 }
 
