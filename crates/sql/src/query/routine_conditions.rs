@@ -6,11 +6,12 @@
 //!
 //! **Guarantee:** an argument is repeated only if it is small and has the same value each time, and none is left out.
 
+use super::failures::{fails_in_body, reads_rows};
 use super::in_order::has_call;
 use super::routine_calls::volatility;
 use super::scope::Typed;
 use crate::direct::Scalar;
-use crate::functions::{ReturnType, Volatility};
+use crate::functions::Volatility;
 use crate::routines::Callee;
 use crate::walk::Walk;
 use datafusion::common::tree_node::Transformed;
@@ -37,7 +38,6 @@ impl Inlined {
         is_in_routine: bool,
     ) -> Option<Typed> {
         let bound = self.bound.as_ref()?;
-        let reads_rows = |it: &Typed| it.expr.any_column_refs() || it.expr.contains_outer();
         let fits = |(at, it): (usize, &Typed)| {
             callee.types.get(at) == Some(&it.ty)
                 && is_repeatable(&it.expr)
@@ -46,7 +46,7 @@ impl Inlined {
                     .any(&mut |part| matches!(part, Scalar::Parameter(own) if *own == at))
         };
         if !(self.is_condition(bound, callee)
-            && (is_in_routine || arguments.iter().any(reads_rows))
+            && (is_in_routine || arguments.iter().any(|it| reads_rows(&it.expr)))
             && arguments.iter().enumerate().all(fits))
         {
             return None;
@@ -99,33 +99,11 @@ fn may_have_guard(body: &Scalar) -> bool {
             let mut is_bounded = false;
             terms.windows(2).any(|pair| {
                 is_bounded |= pair[0].any(&mut is_bound);
-                pair[1].any(&mut |it| may_fail(it, is_bounded && !is_constant(it)))
+                pair[1].any(&mut |it| fails_in_body(it, is_bounded && !is_constant(it)))
             })
         }
         _ => false,
     })
-}
-
-/// By itself, whatever its operands do.
-fn may_fail(part: &Scalar, overflow_counts: bool) -> bool {
-    match part {
-        Scalar::Call {
-            function,
-            arguments,
-            ..
-        } => match (function.name, &function.returns) {
-            ("op &&" | "op @>" | "op <@", _) => false,
-            ("op +" | "op -", ReturnType::Exact(sum)) => {
-                overflow_counts || !(sum.is_numeric() || sum.is_datetime())
-            }
-            _ => function.callee.is_some() || !arguments.is_empty(),
-        },
-        Scalar::Cast { cast, .. } => {
-            cast.rules.is_some()
-                || !(cast.to.is_string() || cast.from.is_integer() && cast.to == SqlType::Int8)
-        }
-        _ => false,
-    }
 }
 
 /// Whether it is NULL if any of its parameters is.

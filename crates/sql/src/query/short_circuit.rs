@@ -5,6 +5,7 @@
 //! such terms become branches, wherever they stand, when the logical optimiser has done its work.
 
 use super::expressions::balanced;
+use super::failures::has_guarded_call;
 use super::subexpressions::has_more_parts;
 use crate::walk::{Walk, WalkPlan};
 use datafusion::common::Result;
@@ -14,8 +15,6 @@ use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::utils::{split_binary_owned, split_conjunction};
 use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, lit};
 
-/// Calls that fail only by overflow. They are computed for all rows, which is faster than to pick some.
-const ARITHMETIC: [&str; 3] = ["op +", "op -", "op *"];
 /// Where NULL matters, guards write a condition twice. A larger one stays as it is, or nested ones would double at each level.
 const MAX_DOUBLED_PARTS: usize = 200;
 
@@ -186,11 +185,4 @@ fn junction(expr: &Expr) -> Option<&BinaryExpr> {
 fn needs_guard(expr: &Expr) -> bool {
     let guards = |part: &Expr| Ok(junction(part).is_some_and(|pair| has_guarded_call(&pair.right)));
     expr.exists(guards).unwrap_or(true)
-}
-
-fn has_guarded_call(term: &Expr) -> bool {
-    let is_call = |part: &Expr| {
-        Ok(matches!(part, Expr::ScalarFunction(call) if !ARITHMETIC.contains(&call.name())))
-    };
-    term.exists(is_call).unwrap_or(true)
 }

@@ -7,42 +7,15 @@
 //! **Guarantee:** the other terms that may fail stay in the order written. Only the terms of one written condition change places,
 //! so none overtakes a policy.
 
-use super::CastUdf;
 use super::expressions::balanced;
+use super::failures::has_failing_part;
 use super::functions::FunctionUdf;
 use super::in_order::is_repeatable;
-use super::nested::subquery_in;
 use crate::walk::Walk;
-use datafusion::logical_expr::expr::ScalarFunction;
 use datafusion::logical_expr::utils::{split_binary, split_conjunction, split_conjunction_owned};
 use datafusion::logical_expr::{Expr, Operator};
 use std::borrow::Cow;
 use types::SqlType;
-
-/// Built-in functions by which rows of one kind are commonly picked. They fail only for `bytea`, and for `\u0000` in a `json`.
-const TOTAL: [&str; 19] = [
-    "btrim",
-    "cardinality",
-    "char_length",
-    "json_typeof",
-    "jsonb_typeof",
-    "length",
-    "lower",
-    "op #>",
-    "op #>>",
-    "op &&",
-    "op ->",
-    "op ->>",
-    "op <> all",
-    "op <@",
-    "op = any",
-    "op ?",
-    "op @>",
-    "starts_with",
-    "upper",
-];
-/// Those that fail only for a wrong pattern or type, which is their second argument.
-const MATCHING: [&str; 5] = ["op !~", "op !~*", "op ~", "op ~*", "pg_input_is_valid"];
 
 /// So many terms of an OR's first alternative are looked for in the others.
 const MAX_SHARED: usize = 16;
@@ -112,37 +85,4 @@ pub(crate) fn factored(term: &Expr) -> Vec<Cow<'_, Expr>> {
         .then(|| balanced(alternatives.iter().map(all).collect(), Operator::Or));
     let shared = shared.into_iter().map(Cow::Borrowed);
     shared.chain(rest.map(Cow::Owned)).collect()
-}
-
-/// Whether it may fail for some rows. A subquery counts as such a part.
-pub(crate) fn has_failing_part(term: &Expr) -> bool {
-    term.exists(|part| Ok(may_fail(part))).unwrap_or(true)
-}
-
-/// By itself, and for some rows only.
-fn may_fail(part: &Expr) -> bool {
-    match part {
-        Expr::ScalarFunction(call) => !is_total(call) && reads_rows(part),
-        Expr::Like(like) => reads_rows(&like.pattern),
-        other => subquery_in(other).is_some(),
-    }
-}
-
-fn reads_rows(expr: &Expr) -> bool {
-    expr.any_column_refs() || expr.contains_outer()
-}
-
-fn is_total(call: &ScalarFunction) -> bool {
-    if let Some(cast) = CastUdf::of(&call.func) {
-        let is_text = cast.to.uncollated().is_string() && cast.to.typmod() == -1;
-        let widens = cast.from.is_numeric() && cast.to == SqlType::Numeric(None);
-        return cast.rules.is_none() && (is_text || widens || cast.text_order().is_some());
-    }
-    FunctionUdf::of(&call.func).is_some_and(|own| {
-        let name = &own.function.name;
-        let has_fixed_pattern = || !call.args[1..].iter().any(reads_rows);
-        own.function.callee.is_none()
-            && !own.argument_types.contains(&SqlType::Bytea)
-            && (TOTAL.contains(name) || MATCHING.contains(name) && has_fixed_pattern())
-    })
 }

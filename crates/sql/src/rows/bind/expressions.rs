@@ -9,7 +9,7 @@ use crate::functions::comparison::Comparison;
 use crate::functions::{ScalarFunction, Volatility};
 use crate::query::in_order::{is_repeatable, reads_settings};
 use crate::query::routine_bodies::BodyCall;
-use crate::query::{FunctionUdf, grouping, series, term_order};
+use crate::query::{FunctionUdf, failures, grouping, series};
 use crate::rows::optimize::Demand;
 use crate::rows::planner::{Origin, Planned, Planner, Scope};
 use crate::rows::stages;
@@ -88,7 +88,7 @@ impl Planner<'_> {
         };
         Ok(Value {
             is_hashable,
-            may_fail: term_order::has_failing_part(expr),
+            may_fail: failures::has_failing_part(expr),
             ..guarded(scalar, &parts.subqueries)
         })
     }
