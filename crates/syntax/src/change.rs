@@ -415,13 +415,18 @@ impl Parser<'_> {
     }
 }
 
-/// The source of an INSERT means the same in parentheses: its literals take the types of their columns.
-fn without_parens(query: Box<Query>) -> Box<Query> {
-    let is_bare = query.with.is_none()
+/// Whether a query is its body and nothing else.
+pub fn is_bare(query: &Query) -> bool {
+    query.with.is_none()
         && query.order_by.is_none()
         && query.limit_clause.is_none()
         && query.fetch.is_none()
-        && query.locks.is_empty();
+        && query.locks.is_empty()
+}
+
+/// The source of an INSERT means the same in parentheses: its literals take the types of their columns.
+fn without_parens(query: Box<Query>) -> Box<Query> {
+    let is_bare = is_bare(&query);
     match *query.body {
         SetExpr::Query(inner) if is_bare => without_parens(inner),
         _ => query,

@@ -46,7 +46,7 @@ pub mod xml_table;
 
 pub use change::{
     MARK, OVERRIDING_SYSTEM, OVERRIDING_USER, WITH_ELEMENT, WITH_SLICE, changes_in_own_words,
-    current_of, image_names,
+    current_of, image_names, is_bare,
 };
 pub use copy::{
     CopyDirection, CopyHeader, CopyKind, CopyOptions, CopySource, CopyStatement, CopyVerbosity,

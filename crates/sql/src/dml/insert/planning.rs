@@ -190,12 +190,8 @@ pub fn table_factor(name: &ast::ObjectName, alias: Option<&ast::Ident>) -> ast::
 
 /// The rows of a plain VALUES list.
 pub(in crate::dml) fn values_of(query: &ast::Query) -> Option<Vec<&[ast::Expr]>> {
-    let plain = query.with.is_none()
-        && query.order_by.is_none()
-        && query.limit_clause.is_none()
-        && query.fetch.is_none();
     match query.body.as_ref() {
-        ast::SetExpr::Values(values) if plain => Some(
+        ast::SetExpr::Values(values) if syntax::is_bare(query) => Some(
             values
                 .rows
                 .iter()
