@@ -106,8 +106,12 @@ fn distinct_values(step: LogicalPlan, rule: &dyn Fn(LogicalPlan) -> Rewritten) -
     let LogicalPlan::Aggregate(groups) = &step else {
         return Ok(Transformed::no(step));
     };
-    let Ok(twice) = rule(step.clone()) else {
-        return Ok(Transformed::no(step));
+    let twice = match rule(step.clone()) {
+        Ok(twice) => twice,
+        Err(error) => {
+            tracing::debug!(%error, "a DISTINCT aggregate is not made a grouping");
+            return Ok(Transformed::no(step));
+        }
     };
     let mut fields = (groups.schema.fields().iter()).zip(twice.data.schema().fields());
     match fields.all(|(before, after)| before.data_type() == after.data_type()) {
