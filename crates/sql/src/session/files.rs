@@ -47,18 +47,17 @@ impl Session {
         let path = arguments[0].as_str().unwrap_or_default();
         let flag = |at| arguments.iter().filter_map(Datum::as_bool).nth(at) == Some(true);
         let (missing_ok, has_dots) = (flag(0), flag(1));
-        let value = match &callee.returns {
-            SqlType::Composite(row_type) => {
+        let number = |at: usize| arguments.get(at).and_then(Datum::as_i64);
+        let part = number(1).zip(number(2));
+        let value = match (callee.routine.name.as_str(), &callee.returns) {
+            ("pg_stat_file", SqlType::Composite(row_type)) => {
                 (folder.status(path).await).map(|status| row_type.record(status_row(&status)))
             }
-            _ if callee.routine.returns_set => {
-                (folder.list(path).await).map(|names| name_set(names, has_dots))
-            }
-            returns => {
-                let number = |at: usize| arguments.get(at).and_then(Datum::as_i64);
-                let part = number(1).zip(number(2));
+            ("pg_ls_dir", _) => (folder.list(path).await).map(|names| name_set(names, has_dots)),
+            ("pg_read_file" | "pg_read_binary_file", returns) => {
                 self.read_file(&*folder, path, part, returns).await
             }
+            (other, _) => Err(Error::internal(format!("{other} is no function of files"))),
         };
         match value {
             Err(error) if missing_ok && error.state == UNDEFINED_FILE => {
