@@ -5,13 +5,13 @@
 
 use super::errors::external;
 use super::statement::Statement;
-use super::window_frames::interval_of;
+use crate::arrow_bridge::datum_from_scalar;
 use crate::walk::{Walk, WalkPlan};
 use datafusion::arrow::array::{Array, TimestampMicrosecondArray};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::config::ConfigOptions;
 use datafusion::common::tree_node::{Transformed, TransformedResult};
-use datafusion::common::{DFSchema, Result, ScalarValue};
+use datafusion::common::{DFSchema, Result};
 use datafusion::logical_expr::expr::WindowFunctionParams;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
 use datafusion::logical_expr::{
@@ -21,9 +21,9 @@ use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 use std::ops::Range;
 use std::sync::Arc;
-use types::Interval;
 use types::datetime_fn::timestamptz_plus_interval;
 use types::timezone::TimeZone;
+use types::{Datum, Interval, SqlType};
 
 /// Gives the calls of a window step such frames where they need them.
 pub(super) fn in_zone(step: LogicalPlan, options: &ConfigOptions) -> Result<LogicalPlan> {
@@ -90,10 +90,13 @@ impl LocalFrame {
                 WindowFrameBound::Preceding(offset) => (offset, !key.asc),
                 WindowFrameBound::Following(offset) => (offset, key.asc),
             };
-            let ScalarValue::Utf8(Some(text)) = offset else {
-                return offset.is_null().then_some(None);
+            if offset.is_null() {
+                return Some(None);
+            }
+            let Ok(Datum::Interval(it)) = datum_from_scalar(offset, &SqlType::Interval(None))
+            else {
+                return None;
             };
-            let it = interval_of(text)?;
             let it = if is_later { it } else { it.checked_neg().ok()? };
             Some(Some((it.months, it.days, it.micros)))
         };

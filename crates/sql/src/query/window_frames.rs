@@ -13,6 +13,13 @@ use datafusion::scalar::ScalarValue;
 use sqlparser::ast;
 use types::{Datum, Error, Interval, Result, SqlState, SqlType};
 
+/// The value of an offset.
+enum Distance {
+    /// In decimal digits.
+    Number(String),
+    Interval(Interval),
+}
+
 impl Binder<'_> {
     pub(super) fn frame(
         &mut self,
@@ -27,8 +34,8 @@ impl Binder<'_> {
         };
         let mut bound = |bound: &ast::WindowFrameBound| -> Result<WindowFrameBound> {
             let mut offset = |expr: &Option<Box<ast::Expr>>| {
-                let text = expr.as_ref().map(|it| self.offset_text(it, measured, site));
-                offset_value(text.transpose()?, units)
+                let distance = expr.as_ref().map(|it| self.distance(it, measured, site));
+                offset_value(distance.transpose()?, units)
             };
             Ok(match bound {
                 ast::WindowFrameBound::CurrentRow => WindowFrameBound::CurrentRow,
@@ -44,12 +51,12 @@ impl Binder<'_> {
     }
 
     /// `measured`: the key in whose values a RANGE counts.
-    fn offset_text(
+    fn distance(
         &mut self,
         offset: &ast::Expr,
         measured: Option<&ast::OrderByExpr>,
         site: &Site<'_>,
-    ) -> Result<String> {
+    ) -> Result<Distance> {
         // The parser takes any string here for an interval.
         let offset = match offset {
             ast::Expr::Interval(it) if it.leading_field.is_none() => &*it.value,
@@ -109,21 +116,19 @@ impl Binder<'_> {
                 "frame offset must not be null",
             )),
             (Some(Datum::Interval(it)), _) if it.comparable_micros() < 0 => Err(negative()),
-            (Some(Datum::Interval(it)), _) => Ok(format!(
-                "{} months {} days {} microseconds",
-                it.months, it.days, it.micros
-            )),
-            (None, SqlType::Interval(_)) => Ok("1 day".to_owned()),
+            (Some(Datum::Interval(it)), _) => Ok(Distance::Interval(it)),
+            (None, SqlType::Interval(_)) => Ok(Distance::Interval(Interval::new(0, 1, 0))),
             (_, other) if !other.is_numeric() => Err(unsupported()),
             (Some(number), ty) => match number.to_text(ty, &Default::default()) {
                 text if text.starts_with('-') => Err(negative()),
                 // DataFusion tells windows apart by their text, and then takes equal frames for one.
                 text if text.contains('.') && !text.contains('e') => {
-                    Ok(text.trim_end_matches('0').trim_end_matches('.').to_owned())
+                    let short = text.trim_end_matches('0').trim_end_matches('.');
+                    Ok(Distance::Number(short.to_owned()))
                 }
-                text => Ok(text),
+                text => Ok(Distance::Number(text)),
             },
-            (None, _) => Ok("1".to_owned()),
+            (None, _) => Ok(Distance::Number("1".to_owned())),
         }
     }
 
@@ -158,25 +163,20 @@ fn measures(offset: &SqlType, key: &SqlType) -> bool {
     }
 }
 
-/// An offset that [`Binder::offset_text`] has written of an interval.
-pub(super) fn interval_of(text: &str) -> Option<Interval> {
-    let mut numbers = text.split(' ').step_by(2);
-    Some(Interval {
-        months: numbers.next()?.parse().ok()?,
-        days: numbers.next()?.parse().ok()?,
-        micros: numbers.next()?.parse().ok()?,
-    })
-}
-
 /// `None`: UNBOUNDED.
-fn offset_value(text: Option<String>, units: WindowFrameUnits) -> Result<ScalarValue> {
-    Ok(match (units, text) {
-        // DataFusion reads a RANGE offset as the ordering column's type later.
-        (WindowFrameUnits::Range, text) => ScalarValue::Utf8(text),
-        (_, text) => {
-            let rows = text.map(|text| text.parse().map_err(|_| negative()));
-            ScalarValue::UInt64(rows.transpose()?)
+fn offset_value(distance: Option<Distance>, units: WindowFrameUnits) -> Result<ScalarValue> {
+    Ok(match (units, distance) {
+        (WindowFrameUnits::Range, None) => ScalarValue::Utf8(None),
+        // DataFusion reads it as the ordering column's type later.
+        (WindowFrameUnits::Range, Some(Distance::Number(text))) => ScalarValue::Utf8(Some(text)),
+        (WindowFrameUnits::Range, Some(Distance::Interval(it))) => {
+            crate::arrow_bridge::scalar_value(&Datum::Interval(it), &SqlType::Interval(None))?
         }
+        (_, None) => ScalarValue::UInt64(None),
+        (_, Some(Distance::Number(text))) => {
+            ScalarValue::UInt64(Some(text.parse().map_err(|_| negative())?))
+        }
+        (_, Some(Distance::Interval(_))) => return Err(negative()),
     })
 }
 
