@@ -253,8 +253,13 @@ impl Planner<'_> {
     ) -> Option<Rc<Link>> {
         let relation = &search.join.members[member].relation;
         let is_own = |key: &Order| relation.slots.contains(&key.slot);
-        let mut others = demand.order.iter().filter(|key| !is_own(key));
-        if others.any(|key| self.key_above(key.slot, relation).is_none()) {
+        // A key that another member computes may be NULL instead, whatever its expression reads.
+        let is_above = |key: &Order| {
+            let mut members = search.join.members.iter();
+            !members.any(|it| it.relation.slots.contains(&key.slot))
+                && self.key_above(key.slot, relation).is_some()
+        };
+        if !demand.order.iter().all(|key| is_own(key) || is_above(key)) {
             return None;
         }
         // Only an index has the order of a key that is not computed yet.
@@ -311,11 +316,12 @@ impl<'a> Search<'a> {
     fn new(join: &'a Join, own: &Range<Slot>, mut conditions: Conditions) -> Self {
         let mut optional: Vec<_> = join.members.iter().map(|it| it.optional.as_ref()).collect();
         for (member, on) in join.members.iter().zip(&mut optional).rev() {
-            if conditions
-                .iter()
-                .any(|it| it.rejects_nulls(&member.relation.slots))
-            {
-                conditions.extend(on.take().into_iter().flatten().cloned());
+            let slots = &member.relation.slots;
+            if let Some(on) = on.take_if(|_| conditions.iter().any(|it| it.rejects_nulls(slots))) {
+                // They may guard those that read the member, and be guarded by those of earlier joins.
+                let earlier = conditions.iter().take_while(|it| !it.reads_any(slots));
+                let at = earlier.count();
+                conditions.splice(at..at, on.iter().cloned());
             }
         }
         spread_values(&mut conditions, join, own);

@@ -23,6 +23,7 @@ use super::plan::{Node, Operator, Order, Source, Step};
 use super::planner::Planner;
 use super::relation::{Kind, Relation};
 use super::value::{Conditions, Slot, Test, Value};
+use std::borrow::Cow;
 use std::sync::Arc;
 use types::Datum;
 pub(super) use unique::has_one_row;
@@ -116,6 +117,7 @@ impl Planner<'_> {
         if self.made.alternatives > MAX_ALTERNATIVES {
             return None;
         }
+        let conditions = &*safe_first(conditions);
         if self.made.alternatives <= ALTERNATIVES_WITHOUT_MEMO {
             return self.best_anew(relation, conditions, demand);
         }
@@ -376,6 +378,15 @@ impl Planner<'_> {
         let share = self.selectivity(&conditions, relation, node.estimate.rows);
         filter(node, conditions, share)
     }
+}
+
+/// Conditions of several clauses and views in the order that [`crate::query::term_order`] gives the terms of one.
+fn safe_first(conditions: &[Arc<Value>]) -> Cow<'_, [Arc<Value>]> {
+    let mut sorted = Cow::Borrowed(conditions);
+    if !conditions.is_sorted_by_key(|it| it.may_fail) {
+        sorted.to_mut().sort_by_key(|it| it.may_fail);
+    }
+    sorted
 }
 
 /// `share` of the rows meet the conditions.
