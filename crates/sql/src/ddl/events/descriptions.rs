@@ -1,7 +1,6 @@
 //! Objects in words, as `pg_describe_object` has them. Unlike in an address, names on the search path have no schema.
 
 use super::addresses::find;
-use crate::catalog::lesser::Definition;
 use crate::context::StatementContext;
 use crate::pg_catalog::definitions::definition_by_oid;
 use crate::pg_catalog::relations::{
@@ -65,20 +64,8 @@ fn lesser(ctx: &StatementContext, class: u32, oid: u32) -> Option<String> {
         .lesser_objects(database(ctx))
         .iter()
         .find(|it| it.oid == oid)?;
-    if crate::pg_catalog::lesser::class_of(own.kind()).0 != class {
-        return None;
-    }
-    let path = &ctx.settings.search_path;
-    let shown = match &own.definition {
-        Definition::Cast(cast) => format!(
-            "from {} to {}",
-            name(ctx, cast.source_type, &SqlType::Regtype)?,
-            name(ctx, cast.target_type, &SqlType::Regtype)?
-        ),
-        Definition::Operator(_) => ctx.catalog.operator_signature(path, own),
-        _ => ctx.catalog.lesser_name(path, own),
-    };
-    Some(format!("{} {shown}", own.kind().noun()))
+    (crate::pg_catalog::lesser::class_of(own.kind()).0 == class)
+        .then(|| ctx.catalog.lesser_described(&ctx.settings.search_path, own))
 }
 
 fn by_address(ctx: &StatementContext, key: (u32, u32, i32)) -> Option<String> {
