@@ -9,6 +9,7 @@ use crate::catalog::descriptor::{ObjectId, Table};
 use crate::catalog::{Catalog, Relation};
 use crate::query::binder::unnested;
 use crate::query::names::object_name;
+use crate::query::records::expands;
 use crate::query::type_names;
 use sqlparser::ast;
 use std::collections::BTreeSet;
@@ -79,7 +80,9 @@ fn inserted(insert: &ast::Insert, table: &Table) -> Vec<(usize, ObjectId)> {
             .map(|it| target_column(table, it).ok())
             .collect(),
     };
-    let values = values.rows.iter().flat_map(|row| row.iter().zip(&columns));
+    // The places of the values behind a star are not known here.
+    let values =
+        (values.rows.iter()).flat_map(|row| row.iter().take_while(|it| !expands(it)).zip(&columns));
     values
         .filter_map(|(value, column)| of_domain(value, table, (*column)?))
         .collect()

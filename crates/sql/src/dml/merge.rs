@@ -100,7 +100,7 @@ fn one_row(value: &str, column: &str, alias: &str) -> Result<ast::TableFactor> {
     }
 }
 
-fn alone(relation: &ast::TableFactor) -> ast::TableWithJoins {
+pub(super) fn alone(relation: &ast::TableFactor) -> ast::TableWithJoins {
     ast::TableWithJoins {
         relation: relation.clone(),
         joins: Vec::new(),

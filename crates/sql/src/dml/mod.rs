@@ -44,6 +44,7 @@ mod row_locks;
 mod row_query;
 mod row_values;
 pub(crate) mod rules;
+mod stars;
 mod successor;
 mod table_writer;
 mod target;
@@ -180,6 +181,8 @@ fn plan_part(
     declared: &mut Vec<Option<SqlType>>,
 ) -> Result<DmlPlan> {
     let planner = &planner.showing_xmin(names_column(statement, XMIN));
+    let written_out = stars::written_out(planner, statement, declared)?;
+    let statement = written_out.as_ref().unwrap_or(statement);
     let shortened = qualified::shortened(planner, statement);
     let statement = shortened.as_ref().unwrap_or(statement);
     match rules::plan(planner, statement, declared)? {

@@ -165,10 +165,17 @@ impl Binder<'_> {
         let scope = Scope::nested_in(parent);
         let site = Site::plain(&scope, "VALUES");
         let mut rows: Vec<Vec<Typed>> = Vec::with_capacity(values.rows.len());
+        // The expression that each value comes from: a star gives several.
+        let mut written = Vec::new();
         for row in &values.rows {
             let mut bound = Vec::new();
+            let before = written.len();
             for expr in &row.content {
-                bound.push(self.expr(expr, &site)?);
+                match self.expansion(expr, &site)? {
+                    Some(fields) => bound.extend(fields.into_iter().map(|(_, value)| value)),
+                    None => bound.push(self.expr(expr, &site)?),
+                }
+                written.resize(before + bound.len(), expr);
             }
             if rows.first().is_some_and(|first| first.len() != bound.len()) {
                 return Err(Error::syntax("VALUES lists must all be the same length"));
@@ -180,8 +187,8 @@ impl Binder<'_> {
         for index in 0..width {
             let ty = common_type(rows.iter().map(|row| &row[index].ty), "VALUES")?;
             let mut column = output(format!("column{}", index + 1), ty);
-            column.declared_modifier = (values.rows.iter())
-                .all(|row| self.declares(&row.content[index], &column.ty, &scope));
+            column.declared_modifier =
+                (written.chunks(width)).all(|row| self.declares(row[index], &column.ty, &scope));
             columns.push(column);
         }
         let mut exprs = Vec::with_capacity(rows.len());

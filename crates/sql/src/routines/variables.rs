@@ -1,7 +1,6 @@
 //! Variables of a routine as parameters of one of its statements.
 
 use crate::catalog::descriptor::ObjectId;
-use crate::ddl::quote_ident;
 use crate::direct::Scalar;
 use crate::query::names::{fold, object_name};
 use crate::walk::Walk;
@@ -202,19 +201,6 @@ impl Variables {
         statement
     }
 
-    /// `($n).field` for each field of a record.
-    fn fields(&self, name: &ast::ObjectName) -> Option<Vec<ast::Expr>> {
-        let (number, SqlType::Composite(row)) = self.find(&object_name(name))?.ok()? else {
-            return None;
-        };
-        row.fields()
-            .iter()
-            .map(|(field, _)| {
-                syntax::expression(&format!("(${number}).{}", quote_ident(field))).ok()
-            })
-            .collect()
-    }
-
     /// `($n).*`
     fn all_fields(&self, name: &ast::ObjectName) -> Option<ast::Expr> {
         let (number, _) = self
@@ -237,21 +223,6 @@ fn xmin_of(program: &Program, reference: &Reference) -> Option<VariableId> {
 
 impl VisitorMut for &Variables {
     type Break = ();
-
-    fn pre_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<()> {
-        if let ast::SetExpr::Values(values) = &mut *query.body {
-            for row in &mut values.rows {
-                let spread = |value: ast::Expr| match &value {
-                    ast::Expr::QualifiedWildcard(name, _) => {
-                        self.fields(name).unwrap_or_else(|| vec![value])
-                    }
-                    _ => vec![value],
-                };
-                row.content = row.content.drain(..).flat_map(spread).collect();
-            }
-        }
-        ControlFlow::Continue(())
-    }
 
     fn pre_visit_select(&mut self, select: &mut ast::Select) -> ControlFlow<()> {
         for item in &mut select.projection {

@@ -2,7 +2,9 @@
 
 use crate::catalog::descriptor::{Identity, Table};
 use crate::catalog::xmin::XMIN;
+use crate::dml::returning::select;
 use crate::dml::{is_default, target_column};
+use crate::query::records::expands;
 use sqlparser::ast;
 use types::{Error, Result, SqlState};
 
@@ -70,25 +72,14 @@ pub(in crate::dml) fn each_value(
 
 /// The expressions behind `(a, b) = …`: of a row, or one for each column of a subquery.
 fn sources(value: &ast::Expr, count: usize) -> Result<Vec<ast::Expr>> {
-    let query = match value {
-        ast::Expr::Tuple(values) => return Ok(values.clone()),
-        ast::Expr::Nested(value) => return Ok(vec![value.as_ref().clone()]),
-        ast::Expr::Function(call) if call.name.to_string().eq_ignore_ascii_case("row") => {
-            let ast::FunctionArguments::List(list) = &call.args else {
-                return Ok(Vec::new());
-            };
-            let values = list.args.iter().map(|argument| match argument {
-                ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(value)) => Ok(value.clone()),
-                _ => Err(Error::syntax("syntax error in ROW")),
-            });
-            let values = values.collect::<Result<Vec<ast::Expr>>>()?;
-            let [ast::Expr::QualifiedWildcard(table, _)] = &values[..] else {
-                return Ok(values);
-            };
-            // `ROW(excluded.*)`
-            &syntax::query(&format!("SELECT {table}.*"))?
+    let query = match (value, row_values(value)?) {
+        (_, Some(values)) if !values.iter().any(expands) => return Ok(values),
+        // `ROW(excluded.*)`
+        (_, Some(values)) => {
+            let items = values.into_iter().map(ast::SelectItem::UnnamedExpr);
+            &select(items.collect(), Vec::new(), None)?
         }
-        ast::Expr::Subquery(query) => query,
+        (ast::Expr::Subquery(query), _) => &**query,
         _ => {
             return Err(Error::new(
                 SqlState::FEATURE_NOT_SUPPORTED,
@@ -113,10 +104,29 @@ fn sources(value: &ast::Expr, count: usize) -> Result<Vec<ast::Expr>> {
     columns.collect()
 }
 
+/// `None`: it is not written as a row.
+fn row_values(value: &ast::Expr) -> Result<Option<Vec<ast::Expr>>> {
+    Ok(Some(match value {
+        ast::Expr::Tuple(values) => values.clone(),
+        ast::Expr::Nested(value) => vec![value.as_ref().clone()],
+        ast::Expr::Function(call) if call.name.to_string().eq_ignore_ascii_case("row") => {
+            let ast::FunctionArguments::List(list) = &call.args else {
+                return Ok(Some(Vec::new()));
+            };
+            let values = list.args.iter().map(|argument| match argument {
+                ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(value)) => Ok(value.clone()),
+                _ => Err(Error::syntax("syntax error in ROW")),
+            });
+            values.collect::<Result<_>>()?
+        }
+        _ => return Ok(None),
+    }))
+}
+
 fn is_one_column(item: &ast::SelectItem) -> bool {
     match item {
         ast::SelectItem::UnnamedExpr(expr) | ast::SelectItem::ExprWithAlias { expr, .. } => {
-            !crate::query::records::expands(expr)
+            !expands(expr)
         }
         _ => false,
     }
