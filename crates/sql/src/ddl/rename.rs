@@ -63,7 +63,7 @@ pub(super) async fn rename_column(
         rename_output(&mut materialized.view, position, &new)?;
     }
     super::lesser::statistics::rename_column(d, table, position, &new).await?;
-    view_text::rename_column(d, table, position, changed).await
+    view_text::rename_column(d, table, position, &new, |d| d.put_table(changed).map(drop)).await
 }
 
 fn rename_output(view: &mut View, position: usize, new: &str) -> Result<()> {
@@ -102,17 +102,9 @@ pub(super) async fn rename_view_column(
             format!("column \"{old}\" does not exist"),
         )
     })?;
-    let uses = |other: &Arc<View>| {
-        other.depends_on.contains(&view.oid)
-            && [old, new].iter().any(|name| mentions(&other.query, name))
-    };
-    if d.catalog.views(d.database).any(uses) {
-        return Err(Error::unsupported(
-            "renaming a column of a view that another view uses",
-        ));
-    }
+    let table = view.as_target();
     rename_output(&mut view, position, new)?;
-    d.put(Descriptor::View(view))
+    view_text::rename_column(d, &table, position, new, |d| d.put(Descriptor::View(view))).await
 }
 
 /// Whether a view may use a column of a table.

@@ -202,8 +202,26 @@ impl VisitorMut for Moved<'_> {
     }
 }
 
-/// The catalog as a view sees it, without the columns that are newer than the view. A column of `relation` is called
-/// [`PROBE`] there, and with `both` has its own name too.
+/// The catalog as a view sees it, without the columns that are newer than the view. Tables stand in for the views that it reads: what
+/// is changed here must not reach their queries.
+fn as_seen_by(d: &DdlContext<'_>, view: &View, change: impl Fn(&mut Table)) -> Arc<Catalog> {
+    let mut catalog = (**d.catalog).clone();
+    for oid in &view.depends_on {
+        let mut table = match (d.catalog.table(*oid), d.catalog.view(*oid)) {
+            (Some(table), _) => (**table).clone(),
+            (None, Some(inner)) => inner.as_target(),
+            (None, None) => continue,
+        };
+        for column in table.columns.iter_mut().skip(view.known_columns_of(*oid)) {
+            column.dropped = true;
+        }
+        change(&mut table);
+        catalog.put(Descriptor::Table(table));
+    }
+    Arc::new(catalog)
+}
+
+/// The same, in which a column of `relation` is called [`PROBE`], and with `both` has its own name too.
 fn probing(
     d: &DdlContext<'_>,
     view: &View,
@@ -211,29 +229,14 @@ fn probing(
     position: usize,
     both: bool,
 ) -> Arc<Catalog> {
-    let mut catalog = (**d.catalog).clone();
-    for table in view
-        .depends_on
-        .iter()
-        .filter_map(|oid| d.catalog.table(*oid))
-    {
-        let mut table = (**table).clone();
-        for column in table
-            .columns
-            .iter_mut()
-            .skip(view.known_columns_of(table.oid))
-        {
-            column.dropped = true;
-        }
+    as_seen_by(d, view, |table| {
         if table.oid == relation {
             if both {
                 table.columns.push(table.columns[position].clone());
             }
             table.columns[position].name = PROBE.into();
         }
-        catalog.put(Descriptor::Table(table));
-    }
-    Arc::new(catalog)
+    })
 }
 
 /// The views and materialized views that need a column.
@@ -415,17 +418,16 @@ impl VisitorMut for Renaming<'_> {
     }
 }
 
-/// Writes `changed`, in which a column of `table` has a new name, and the views over it. Each must have the plan that it had.
+/// Has `put` write the relation in which a column of `table` has the name `new`, and writes the views over it. Each must have the plan
+/// that it had.
 pub(super) async fn rename_column(
     d: &mut DdlContext<'_>,
     table: &Table,
     position: usize,
-    changed: Table,
+    new: &str,
+    put: impl FnOnce(&mut DdlContext<'_>) -> Result<()>,
 ) -> Result<()> {
-    let (old, new) = (
-        &table.columns[position].name,
-        changed.columns[position].name.clone(),
-    );
+    let old = &table.columns[position].name;
     let mut views = Vec::new();
     for view in views_over(d, table.oid) {
         let view = d.lock_view(view.oid).await?;
@@ -434,11 +436,11 @@ pub(super) async fn rename_column(
         let before = columns_read(d, &view)?;
         views.push((
             view,
-            (!numbers.is_empty()).then(|| renamed(&query, old, &new, &numbers).0),
+            (!numbers.is_empty()).then(|| renamed(&query, old, new, &numbers).0),
             before,
         ));
     }
-    d.put_table(changed)?;
+    put(d)?;
     for (view, query, _) in &views {
         if let Some(query) = query {
             put_query(d, view, query)?;
@@ -458,7 +460,7 @@ pub(super) async fn rename_column(
 }
 
 fn columns_read(d: &DdlContext<'_>, view: &View) -> Result<Vec<Option<usize>>> {
-    let catalog = probing(d, view, 0, 0, false);
+    let catalog = as_seen_by(d, view, |_| {});
     d.analyser
         .column_places(&catalog, &*syntax::query(&view.query)?)
 }
