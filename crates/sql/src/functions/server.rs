@@ -76,6 +76,13 @@ pub(super) fn register(registry: &mut Registry) {
     absent(d);
 
     let d = &mut d.with(Volatility::Volatile);
+    // What the binder makes of a call of one.
+    d.strict("trigger function() void", |_, _| {
+        Err(types::Error::new(
+            types::SqlState::FEATURE_NOT_SUPPORTED,
+            "trigger functions can only be called as triggers",
+        ))
+    });
     d.strict(
         "pg_stat_get_last_analyze_time(oid) timestamptz",
         analysed_at,

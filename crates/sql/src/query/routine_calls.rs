@@ -377,11 +377,9 @@ impl Binder<'_> {
             )
             .hint("To call a procedure, use CALL."));
         }
+        // It fails when it runs: a rule may call one in order to refuse a change.
         if matches!(routine.returns, pseudo::TRIGGER | pseudo::EVENT_TRIGGER) {
-            return Err(Error::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                "trigger functions can only be called as triggers",
-            ));
+            return self.internal_call("trigger function", Vec::new(), SqlType::Void);
         }
         if let Some(body) = self.inlined(&callee) {
             // As in PostgreSQL it is the body that counts then, so that an index can have the call.
