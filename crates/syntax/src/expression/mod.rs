@@ -24,7 +24,7 @@ use crate::parser::Parser;
 use operators::{Bind, binary};
 pub(crate) use primary::number;
 use sqlparser::ast::{BinaryOperator, Expr, NormalizationForm, UnaryOperator};
-use types::{Error, Result};
+use types::Result;
 
 /// What stands around the lower bound of BETWEEN SYMMETRIC: a function of this name.
 pub const SYMMETRIC: &str = "\u{1}symmetric";
@@ -243,9 +243,7 @@ impl Parser<'_> {
                 expr: left,
                 collation: self.any_name()?,
             },
-            K::At if self.eat(K::Local) => {
-                return Err(Error::unsupported("AT LOCAL"));
-            }
+            K::At if self.eat(K::Local) => function_of("timezone", vec![*left]),
             K::At => {
                 self.expect_all(&[K::Time, K::Zone])?;
                 Expr::AtTimeZone {
