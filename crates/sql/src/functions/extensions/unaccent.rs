@@ -27,15 +27,6 @@ pub(super) fn register(d: &mut Definitions<'_>) {
             )),
         },
     );
-    d.strict(
-        "unaccent(text, text) text",
-        typed!(
-            |dictionary: &str, text: &str| match dictionary.rsplit('.').next() {
-                Some("unaccent") => unaccent(text),
-                _ => return Err(Error::unsupported(format!("dictionary \"{dictionary}\""))),
-            }
-        ),
-    );
 }
 
 pub(in crate::functions) fn unaccent(text: &str) -> String {
