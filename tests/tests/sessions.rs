@@ -359,6 +359,10 @@ async fn a_portal_rests_in_a_failed_block_and_ends_with_its_savepoint() {
     );
     client.session.fail();
     assert!(client.session.execute("early", 1, false).await.is_err());
+    for name in ["early", "c"] {
+        let refusal = client.session.describe_portal(name).err();
+        assert_eq!(refusal.as_ref().map(|it| it.state.as_str()), Some("25P02"));
+    }
     client.ok("ROLLBACK TO s").await;
     assert!(client.session.execute("early", 1, false).await.is_ok());
     assert!(client.session.execute("late", 1, false).await.is_err());

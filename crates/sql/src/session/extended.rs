@@ -148,8 +148,14 @@ impl Session {
     }
 
     pub(super) fn refuse_in_failed_block(&self, statement: &Statement) -> Result<()> {
-        use crate::response::TransactionStatus;
-        if self.status() == TransactionStatus::Failed && !statement.ends_transaction() {
+        match statement.ends_transaction() {
+            true => Ok(()),
+            false => self.refuse_failed_block(),
+        }
+    }
+
+    fn refuse_failed_block(&self) -> Result<()> {
+        if self.status() == crate::response::TransactionStatus::Failed {
             return Err(Error::new(
                 SqlState::IN_FAILED_SQL_TRANSACTION,
                 "current transaction is aborted, commands ignored until end of transaction block",
@@ -273,14 +279,15 @@ impl Session {
     /// The columns of a portal, or of a cursor of DECLARE, if it returns rows; and the result formats
     /// as Bind gave them: none, one for all, or one a column.
     pub fn describe_portal(&self, name: &str) -> Result<(Option<&[ResultColumn]>, &[i16])> {
-        if let Some(portal) = self.portals.get(name) {
-            let columns = self.described(&portal.prepared);
-            return Ok((columns.map(|it| &it[..]), &portal.formats));
+        let (columns, formats) = match (self.portals.get(name), self.cursors.get(name)) {
+            (Some(portal), _) => (self.described(&portal.prepared), &portal.formats[..]),
+            (None, Some(cursor)) => (Some(cursor.columns()), &[][..]),
+            (None, None) => return Err(no_portal(name)),
+        };
+        if columns.is_some() {
+            self.refuse_failed_block()?;
         }
-        match self.cursors.get(name) {
-            Some(cursor) => Ok((Some(cursor.columns().as_ref()), &[])),
-            None => Err(no_portal(name)),
-        }
+        Ok((columns.map(|it| &it[..]), formats))
     }
 
     /// Result formats of a portal.
