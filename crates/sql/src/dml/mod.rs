@@ -37,7 +37,7 @@ pub(crate) mod periods;
 pub(crate) mod permission;
 pub mod prepared;
 mod prepared_set;
-mod qualified;
+pub(crate) mod qualified;
 mod returning;
 pub(crate) mod routing;
 mod row_locks;

@@ -26,14 +26,8 @@ pub(super) fn shortened(
     };
     let target = oid_in(before.last().map(String::as_str))?;
     let is_own_schema = |schema: &str| oid_in(Some(schema)) == Some(target);
-    let is_long = |expr: &ast::Expr| match expr {
-        ast::Expr::CompoundIdentifier(parts) => {
-            parts.len() == 3 && fold(&parts[1]) == *name && is_own_schema(&fold(&parts[0]))
-        }
-        _ => false,
-    };
     let found = walk::expressions(statement, |expr| match expr {
-        ast::Expr::CompoundIdentifier(parts) if is_long(expr) => {
+        ast::Expr::CompoundIdentifier(parts) if is_long(parts, name, &is_own_schema) => {
             ControlFlow::Break(fold(&parts[0]))
         }
         _ => ControlFlow::Continue(()),
@@ -51,15 +45,39 @@ pub(super) fn shortened(
         syntax::alias_target(&mut statement, &schema, name, oid_in(None) == Some(target));
         return Some(statement);
     }
-    let _ = walk::expressions_mut(&mut statement, |expr| {
-        if is_long(expr)
-            && let ast::Expr::CompoundIdentifier(parts) = expr
-        {
-            parts.remove(0);
-        }
-        ControlFlow::<()>::Continue(())
-    });
+    let _ = walk::expressions_mut(&mut statement, |it| shorten(it, name, &is_own_schema));
     Some(statement)
+}
+
+/// The same for the condition of a policy. It stays as it is if one of its FROM items has the table's name.
+pub(crate) fn shorten_condition(condition: &mut ast::Expr, schema: &str, name: &str) {
+    let is_own_schema = |it: &str| it == schema;
+    let mut namesakes = Namesakes {
+        name,
+        is_own_schema: &is_own_schema,
+        count: 0,
+    };
+    let _ = walk::visit_mut(condition, &mut namesakes);
+    if namesakes.count == 0 {
+        let _ = walk::expressions_mut(condition, |it| shorten(it, name, &is_own_schema));
+    }
+}
+
+fn is_long(parts: &[ast::Ident], name: &str, is_own_schema: &dyn Fn(&str) -> bool) -> bool {
+    matches!(parts, [schema, table, _] if fold(table) == name && is_own_schema(&fold(schema)))
+}
+
+fn shorten(
+    expr: &mut ast::Expr,
+    name: &str,
+    is_own_schema: &dyn Fn(&str) -> bool,
+) -> ControlFlow<()> {
+    if let ast::Expr::CompoundIdentifier(parts) = expr
+        && is_long(parts, name, is_own_schema)
+    {
+        parts.remove(0);
+    }
+    ControlFlow::Continue(())
 }
 
 fn unaliased_target(statement: &ast::Statement) -> Option<&ast::ObjectName> {

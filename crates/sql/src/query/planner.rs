@@ -12,6 +12,7 @@ use crate::catalog::descriptor::{ObjectId, Table};
 use crate::context::ExprSettings;
 use crate::functions::{Registry, Volatility};
 use crate::pg_catalog::VirtualTables;
+use crate::pg_catalog::relations::schema_name;
 use crate::response::ResultColumn;
 use crate::rows::RowPlans;
 use crate::table_codec::{table_lock_key, writer_lock_key};
@@ -349,7 +350,12 @@ impl<'a> Planner<'a> {
         declared: &mut Vec<Option<SqlType>>,
     ) -> Result<(Expr, SqlType)> {
         let mut binder = Binder::new(self, std::mem::take(declared));
-        let scope = Scope::of_schema(schema);
+        let mut scope = Scope::of_schema(schema);
+        for relation in &mut scope.relations {
+            let oid = schema.metadata().get(&relation.alias);
+            let oid = oid.and_then(|it| it.parse().ok());
+            relation.schema = oid.map(|it| schema_name(self.catalog, it).to_string());
+        }
         let result = binder.surrounded(|binder| binder.scalar(expr, &scope, target));
         if let Some(acts) = binder.acts {
             return Err(super::actions::misplaced(acts));
@@ -358,7 +364,8 @@ impl<'a> Planner<'a> {
         result.map(|typed| (typed.expr, typed.ty))
     }
 
-    /// The columns of a table as a plan's schema: live columns, qualified by `alias`.
+    /// The columns of a table as a plan's schema: live columns, qualified by `alias`. If that is the table's name, the metadata has the id
+    /// of the table's schema under it, so that expressions may write `schema.table.column`.
     pub fn table_schema(table: &Table, alias: &str) -> Result<DFSchema> {
         let mut schema = super::provider::arrow_schema(table);
         for hidden in table.hidden_column().into_iter().chain(table.xmin_column()) {
@@ -371,6 +378,9 @@ impl<'a> Planner<'a> {
                 metadata.insert(HIDDEN.to_owned(), String::new());
             }
             schema.fields = fields.into();
+        }
+        if alias == table.name {
+            (schema.metadata).insert(table.name.clone(), table.schema.to_string());
         }
         // As a string the name would be parsed: folded, and cut at its dots.
         let alias = datafusion::common::TableReference::bare(alias);

@@ -158,13 +158,15 @@ async fn apply(
 }
 
 /// The condition as it means the same under every search path, and the relations that it names.
-fn bind(d: &DdlContext<'_>, table: &Table, condition: Expr) -> Result<(Expr, Vec<ObjectId>)> {
+fn bind(d: &DdlContext<'_>, table: &Table, mut condition: Expr) -> Result<(Expr, Vec<ObjectId>)> {
     if crate::dml::highest_parameter(&condition) > 0 {
         return Err(Error::new(
             SqlState::UNDEFINED_PARAMETER,
             "there is no parameter $1",
         ));
     }
+    let schema = crate::pg_catalog::relations::schema_name(d.catalog, table.schema);
+    crate::dml::qualified::shorten_condition(&mut condition, &schema, &table.name);
     let analyse = |it: &Expr| d.analyser.columns_read(d.catalog, table, it, false);
     analyse(&condition)?;
     let mut condition = time_literals::fixed(d, &condition, analyse);
