@@ -6,6 +6,7 @@ use super::define::{Definitions, oid};
 use super::extensions::AVAILABLE;
 use super::{Evaluate, Registry, Volatility};
 use crate::context::StatementContext;
+use crate::monitor::functions::of_database;
 use crate::pg_catalog::definitions::{RowsFunction, definition};
 use crate::pg_catalog::value::{array, text};
 use crate::pg_catalog::{activity, server};
@@ -90,10 +91,7 @@ pub(super) fn register(registry: &mut Registry) {
     d.strict("pg_stat_get_live_tuples(oid) int8", |ctx, args| {
         crate::monitor::functions::live_rows(ctx, oid(args, 0)?)
     });
-    d.strict(
-        "pg_stat_get_db_stat_reset_time(oid) timestamptz",
-        |ctx, args| crate::monitor::functions::reset_time(ctx, oid(args, 0)?),
-    );
+    of_databases(d);
     d.returning(
         "pg_control_system() text",
         SqlType::Composite(control_system()),
@@ -132,6 +130,39 @@ pub(super) fn register_ages(registry: &mut Registry) {
             .detail(XMIN_HAS_NO_ORDER)
             .hint("To find changed rows, use logical replication, or a column that holds pg_current_xact_id()."))
     });
+}
+
+/// The counts of `pg_stat_database`, one by one.
+fn of_databases(d: &mut Definitions<'_>) {
+    macro_rules! count {
+        ($signature:literal, $field:ident) => {
+            d.strict($signature, |ctx, args| {
+                of_database(ctx, oid(args, 0)?, |it| Datum::Int8(it.$field as i64))
+            });
+        };
+    }
+    count!("pg_stat_get_db_xact_commit(oid) int8", commits);
+    count!("pg_stat_get_db_xact_rollback(oid) int8", rollbacks);
+    count!("pg_stat_get_db_deadlocks(oid) int8", deadlocks);
+    count!("pg_stat_get_db_sessions(oid) int8", sessions);
+    count!("pg_stat_get_db_tuples_returned(oid) int8", returned);
+    count!("pg_stat_get_db_tuples_fetched(oid) int8", returned);
+    count!("pg_stat_get_db_tuples_inserted(oid) int8", inserted);
+    count!("pg_stat_get_db_tuples_updated(oid) int8", updated);
+    count!("pg_stat_get_db_tuples_deleted(oid) int8", deleted);
+    count!("pg_stat_get_db_temp_files(oid) int8", temporary_files);
+    count!("pg_stat_get_db_temp_bytes(oid) int8", temporary_bytes);
+    d.strict_all(
+        &[
+            "pg_stat_get_db_blocks_fetched(oid) int8",
+            "pg_stat_get_db_blocks_hit(oid) int8",
+        ],
+        |_, _| Ok(Datum::Int8(0)),
+    );
+    d.strict(
+        "pg_stat_get_db_stat_reset_time(oid) timestamptz",
+        |ctx, args| of_database(ctx, oid(args, 0)?, |it| it.reset_time()),
+    );
 }
 
 fn absent(d: &mut Definitions<'_>) {

@@ -63,7 +63,6 @@ const WAITING: &[&str] = &[
     "pg_stat_reset",
     "pg_stat_reset_single_table_counters",
     "pg_stat_statements_reset",
-    "pg_stat_get_db_stat_reset_time",
     "pg_stat_get_last_analyze_time",
     "pg_stat_get_live_tuples",
     "pg_control_system",
@@ -92,6 +91,7 @@ const WAITING: &[&str] = &[
 impl ScalarFunction {
     pub fn waits(&self) -> bool {
         WAITING.contains(&self.name)
+            || self.name.starts_with("pg_stat_get_db_")
             || self.blocks()
             || self.name == crate::query::in_order::ONCE
             || self.callee.as_ref().is_some_and(|callee| callee.waits())

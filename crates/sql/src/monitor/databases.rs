@@ -29,8 +29,8 @@ pub(crate) struct DatabaseCounts {
     pub inserted: u64,
     pub updated: u64,
     pub deleted: u64,
-    temporary_files: u64,
-    temporary_bytes: u64,
+    pub temporary_files: u64,
+    pub temporary_bytes: u64,
     /// Unix microseconds; 0: they were never reset.
     reset_micros: i64,
 }
@@ -65,7 +65,7 @@ impl DatabaseCounts {
         self.reset_micros = self.reset_micros.max(other.reset_micros);
     }
 
-    pub(super) fn reset_time(&self) -> Datum {
+    pub(crate) fn reset_time(&self) -> Datum {
         match self.reset_micros {
             0 => Datum::Null,
             micros => Datum::TimestampTz(micros),

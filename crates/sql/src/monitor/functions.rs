@@ -1,6 +1,7 @@
 //! The functions that make the monitors of all nodes forget, and those that ask them for one number.
 
 use super::Ask;
+use super::databases::DatabaseCounts;
 use super::tally::StatementKey;
 use super::views::{Uses, number};
 use crate::access::denied;
@@ -39,13 +40,17 @@ pub(crate) fn reset_uses_of(ctx: &StatementContext, relation: u32) -> Result<Dat
     )
 }
 
-/// `pg_stat_get_db_stat_reset_time(oid)`.
-pub(crate) fn reset_time(ctx: &StatementContext, database: u32) -> Result<Datum> {
+/// `pg_stat_get_db_xact_commit(oid)` and its kin.
+pub(crate) fn of_database(
+    ctx: &StatementContext,
+    database: u32,
+    pick: fn(&DatabaseCounts) -> Datum,
+) -> Result<Datum> {
     let (instance, _) = ctx.effects.session()?;
-    ctx.answer_value("pg_stat_get_db_stat_reset_time", || {
+    ctx.answer_value("pg_stat_get_db_…", || {
         MaybeReady::pending(async move {
             let report = instance.ask_monitors(Ask::Info).await;
-            Ok(report.database(database).reset_time())
+            Ok(pick(&report.database(database)))
         })
     })
 }
