@@ -86,6 +86,8 @@ fn operators(d: &mut Definitions<'_>) {
     );
 }
 
+type Join = fn(bool, bool) -> bool;
+
 /// What operators and aggregates do with the bits at one place of two strings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(in crate::functions) enum Bitwise {
@@ -97,10 +99,10 @@ pub(in crate::functions) enum Bitwise {
 impl Bitwise {
     /// 22026 unless both are equally long.
     pub fn of(self, a: Bits, b: Bits) -> Result<Bits> {
-        let (verb, join): (_, fn((bool, bool)) -> bool) = match self {
-            Bitwise::And => ("AND", |(a, b)| a & b),
-            Bitwise::Or => ("OR", |(a, b)| a | b),
-            Bitwise::Xor => ("XOR", |(a, b)| a ^ b),
+        let (verb, join): (_, Join) = match self {
+            Bitwise::And => ("AND", |a, b| a & b),
+            Bitwise::Or => ("OR", |a, b| a | b),
+            Bitwise::Xor => ("XOR", |a, b| a ^ b),
         };
         if a.bits.len() != b.bits.len() {
             return Err(Error::new(
@@ -108,7 +110,8 @@ impl Bitwise {
                 format!("cannot {verb} bit strings of different sizes"),
             ));
         }
-        Ok(Bits::fixed(a.bits.into_iter().zip(b.bits).map(join)))
+        let pairs = a.bits.into_iter().zip(b.bits);
+        Ok(Bits::fixed(pairs.map(|(a, b)| join(a, b))))
     }
 }
 
