@@ -1,4 +1,4 @@
-//! What the catalog has of foreign data (see [`crate::foreign`]).
+//! What the catalog has of foreign data (see `crate::foreign`).
 //!
 //! Wrappers, servers and user mappings are [`Lesser`] objects without a schema. A foreign table is a table that has a
 //! [`ForeignTable`] and never a row of its own.
