@@ -224,9 +224,10 @@ fn the_prepares_of_a_commit_share_one_sync_and_one_message_at_each_node() {
     // Some meet heartbeats, read leases, or what earlier commits have left to do.
     counts.sort_unstable();
     assert_eq!(counts[COMMITS / 5], 3, "{counts:?}");
-    // Each leader asks one follower, which answers. Two more release locks.
+    // Each leader asks one follower, which answers. Two more release locks. Unlike in the server, calls that arrive together are tasks of
+    // their own here, so a store may send one prepare ahead of the others.
     messages.sort_unstable();
-    assert_eq!(messages[COMMITS / 5], 8, "{messages:?}");
+    assert_eq!(messages[COMMITS / 10], 8, "{messages:?}");
 }
 
 /// How many rows the last of these statements gives.
