@@ -1,6 +1,8 @@
 //! Three processes are one database, and any one of them may die.
 
 use crate::node::{DEADLINE, Ended, Node, arguments, program, state};
+use futures::FutureExt;
+use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -8,6 +10,8 @@ use tokio_postgres::Client;
 
 /// Between two looks at a condition.
 const POLL: Duration = Duration::from_millis(50);
+/// Between two looks for a new lease, which only a story that hangs waits for.
+const LEASE_POLL: Duration = Duration::from_secs(1);
 
 pub fn start(folder: &Path, rpc: &str, join: &str) -> Node {
     start_with(folder, rpc, join, &[])
@@ -43,9 +47,27 @@ pub async fn number(client: &Client, query: &str) -> i64 {
     row.get(0)
 }
 
+/// `None`: no row, or NULL. Views leave out what a node knows that is slow to answer.
+async fn shown(client: &Client, query: &str) -> Option<i64> {
+    let row = at_last(async || client.query_opt(query, &[]).await).await;
+    row?.get(0)
+}
+
+/// A [`number`] that another node has to tell.
+pub async fn once_shown(client: &Client, query: &str) -> i64 {
+    let began = Instant::now();
+    loop {
+        if let Some(number) = shown(client, query).await {
+            return number;
+        }
+        assert!(began.elapsed() < DEADLINE, "never shown: {query}");
+        tokio::time::sleep(POLL).await;
+    }
+}
+
 pub async fn until(client: &Client, query: &str, wanted: i64) {
     let began = Instant::now();
-    while number(client, query).await != wanted {
+    while shown(client, query).await != Some(wanted) {
         assert!(began.elapsed() < DEADLINE, "never {wanted}: {query}");
         tokio::time::sleep(POLL).await;
     }
@@ -62,14 +84,33 @@ pub async fn until_three_voters(client: &Client) {
 
 /// The node that holds the lease of the first shard, once one does.
 pub async fn lease_holder(client: &Client) -> i64 {
-    let holder = "SELECT coalesce(max(node), 0) FROM phantom.leases WHERE shard = 1";
+    let holder = "SELECT max(node) FROM phantom.leases WHERE shard = 1";
+    once_shown(client, holder).await
+}
+
+/// Begins a story again if the first shard's lease has moved meanwhile, and has taken its locks with it. A story that fails
+/// without such a move fails the test. One that takes locks opens its own sessions, which end when it is broken off.
+pub async fn under_one_lease<T>(watcher: &Client, story: impl AsyncFn() -> T) -> T {
+    let term = "SELECT max(term) FROM phantom.replicas WHERE shard = 1";
     let began = Instant::now();
     loop {
-        match number(client, holder).await {
-            0 => assert!(began.elapsed() < DEADLINE, "no node holds the lease"),
-            node => return node,
+        let before = once_shown(watcher, term).await;
+        let has_moved = async || once_shown(watcher, term).await > before;
+        let moved = async {
+            tokio::time::sleep(LEASE_POLL).await;
+            while !has_moved().await {
+                tokio::time::sleep(LEASE_POLL).await;
+            }
+        };
+        let ended = tokio::select! {
+            ended = AssertUnwindSafe(story()).catch_unwind() => Some(ended),
+            () = moved => None,
+        };
+        match ended {
+            Some(Ok(answer)) => return answer,
+            Some(Err(panic)) if !has_moved().await => resume_unwind(panic),
+            _ => assert!(began.elapsed() < DEADLINE, "no lease lasts"),
         }
-        tokio::time::sleep(POLL).await;
     }
 }
 
@@ -183,7 +224,8 @@ async fn a_build_survives_its_node() {
     client.batch_execute(FILL).await.expect("a filled table");
     let other = second.connect().await;
     let build = build_and_hold(&third, &other, "CREATE UNIQUE INDEX t_v ON t (v, id)").await;
-    let owners = number(&client, "SELECT max(owners) FROM phantom.jobs").await;
+    let job = "SELECT max(id) FROM phantom.jobs WHERE command = 'CREATE INDEX t_v'";
+    let job = number(&client, job).await;
     drop(third);
     let told = build.await.expect("no panic");
     assert!(told.is_err(), "its connection is lost");
@@ -193,7 +235,8 @@ async fn a_build_survives_its_node() {
             .await
     })
     .await;
-    let taken_over = format!("SELECT count(*) FROM phantom.jobs WHERE owners > {owners}");
+    // Before the node died, if that had stalled.
+    let taken_over = format!("SELECT count(*) FROM phantom.jobs WHERE id = {job} AND owners > 1");
     until(&client, &taken_over, 1).await;
     other.batch_execute("ROLLBACK").await.expect("a block");
     let valid = "SELECT count(*) FROM pg_index WHERE indisvalid AND indexrelid = 't_v'::regclass";

@@ -1,9 +1,10 @@
 //! Tables with serial and identity keys are filled at every node of a cluster: by INSERT and by COPY, from one counter.
 
-use crate::cluster::{at_last, number, rpc_of, start, until};
-use crate::node::DEADLINE;
+use crate::cluster::{at_last, number, rpc_of, start, under_one_lease, until};
+use crate::node::{DEADLINE, Node};
 use bytes::Bytes;
 use futures::SinkExt;
+use futures::future::join_all;
 use std::pin::pin;
 use tokio_postgres::Client;
 
@@ -55,11 +56,16 @@ async fn keys_are_given_at_every_node() {
             assert!(number(&client, &keys).await >= rows, "{table}");
         }
     }
-    one_counter_for_all([client, second.connect().await, third.connect().await]).await;
+    // A new lease holder goes on behind the values that the last one had reserved.
+    under_one_lease(&client, async || {
+        let clients = [&first, &second, &third].map(Node::connect);
+        one_counter_for_all(&join_all(clients).await).await;
+    })
+    .await;
 }
 
 /// What one node has given, set or shown holds for the next statement at another.
-async fn one_counter_for_all(clients: [Client; 3]) {
+async fn one_counter_for_all(clients: &[Client]) {
     let next = "SELECT nextval('s_id_seq')";
     for (turn, own) in clients.iter().enumerate() {
         let other = &clients[(turn + 1) % clients.len()];

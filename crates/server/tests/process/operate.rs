@@ -1,6 +1,6 @@
 //! Nodes that are drained and removed by `phantomdb node`, as an operator does it.
 
-use crate::cluster::{number, rpc_of, start, until, until_three_voters};
+use crate::cluster::{number, once_shown, rpc_of, start, until, until_three_voters};
 use crate::node::{
     DEADLINE, Node, eventually, free_address, last_words, program, start as start_alone, state,
 };
@@ -29,6 +29,24 @@ pub fn refused(node: &Node, words: &[&str]) -> String {
     let output = operate(node, words);
     assert_eq!(output.status.code(), Some(1), "{words:?}: {output:?}");
     String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+/// [`done`] for what the cluster allows only if it has heard all nodes: one that takes a second to answer does not count.
+fn allowed(node: &Node, words: &[&str]) -> String {
+    let output = eventually(&words.join(" "), || {
+        let output = operate(node, words);
+        let is_refused = String::from_utf8_lossy(&output.stderr).contains(" cannot be d");
+        (!is_refused).then_some(output)
+    });
+    assert!(output.status.success(), "{words:?}: {output:?}");
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// It is [`refused`] each time, and for this reason once all nodes are heard.
+fn refused_for(node: &Node, words: &[&str], reason: &str) -> String {
+    eventually(reason, || {
+        Some(refused(node, words)).filter(|why| why.contains(reason))
+    })
 }
 
 /// What a node tells of another on `/events`, until that is told.
@@ -90,7 +108,7 @@ async fn a_drained_node_sends_its_clients_away_until_it_serves_again() {
     let proxy = Proxy::start(&["--join", &rpc_of(second)]);
     proxy.wait_for_nodes(3);
     // It holds the lease, and the command reaches the cluster through it.
-    done(first, &["node", "drain", "1", "--no-wait"]);
+    allowed(first, &["node", "drain", "1", "--no-wait"]);
     assert_eq!(last_words(idle_ends).await, "57P01");
     busy.batch_execute("SELECT 1")
         .await
@@ -119,14 +137,15 @@ async fn a_drained_node_sends_its_clients_away_until_it_serves_again() {
     .await;
     let table = done(second, &["node", "ls"]);
     assert!(table.contains("draining"), "{table}");
+    // The manager notes it in its next round, if the node is still to be drained then.
+    let told = events_until(second, r#""node":1,"event":"drained""#);
+    let draining = r#""node":1,"event":"draining""#;
+    assert!(told.iter().any(|line| line.contains(draining)), "{told:?}");
     done(second, &["node", "cancel", "1"]);
     let live = "SELECT count(*) FROM phantom.nodes WHERE state = 'live'";
     until(&client, live, 3).await;
     first.connect().await;
     proxy.wait_for_nodes(3);
-    let told = events_until(second, r#""node":1,"event":"drained""#);
-    let draining = r#""node":1,"event":"draining""#;
-    assert!(told.iter().any(|line| line.contains(draining)), "{told:?}");
     let events = "SELECT count(DISTINCT event) FROM phantom.events \
                   WHERE node = 1 AND event IN ('draining', 'drained', 'live')";
     until(&client, events, 3).await;
@@ -146,11 +165,9 @@ async fn a_node_is_decommissioned_once_there_is_room_elsewhere() {
         .batch_execute("CREATE TABLE t (id int4 PRIMARY KEY); INSERT INTO t VALUES (1), (2)")
         .await
         .expect("rows");
-    let why = refused(&cluster.nodes[1], &["node", "decommission", "1"]);
-    assert!(
-        why.contains("2 copies instead of 3") && why.contains("HINT"),
-        "{why}"
-    );
+    let decommission = ["node", "decommission", "1"];
+    let why = refused_for(&cluster.nodes[1], &decommission, "2 copies instead of 3");
+    assert!(why.contains("HINT"), "{why}");
     let why = refused(&cluster.nodes[1], &["node", "decommission", "7"]);
     assert!(why.contains("node 7 does not exist"), "{why}");
 
@@ -161,7 +178,7 @@ async fn a_node_is_decommissioned_once_there_is_room_elsewhere() {
         4,
     )
     .await;
-    let said = done(&cluster.nodes[1], &["node", "decommission", "1"]);
+    let said = allowed(&cluster.nodes[1], &decommission);
     assert!(said.contains("node 1 is decommissioned"), "{said}");
     let ended = cluster.nodes.remove(0).ended();
     assert!(ended.status.success(), "{ended:?}");
@@ -195,10 +212,9 @@ async fn a_node_is_decommissioned_once_there_is_room_elsewhere() {
 async fn a_dead_node_is_replaced_in_one_command_by_one_that_is_yet_to_start() {
     let mut cluster = Cluster::of_three().await;
     let first = cluster.nodes.remove(0);
-    let why = refused(&first, &["node", "check", "3"]);
-    assert!(why.contains("3 nodes, 3 copies: add one first"), "{why}");
-    let why = refused(&first, &["node", "replace", "3", "2"]);
-    assert!(why.contains("add one first"), "{why}");
+    let too_few = "3 nodes, 3 copies: add one first";
+    refused_for(&first, &["node", "check", "3"], too_few);
+    refused_for(&first, &["node", "replace", "3", "2"], "add one first");
     let client = first.connect().await;
     cluster.nodes.pop();
 
@@ -230,12 +246,15 @@ async fn a_lost_node_that_returns_in_time_keeps_its_replica() {
     let client = cluster.nodes[0].connect().await;
     let live = "SELECT count(*) FROM phantom.nodes WHERE state = 'live'";
     until(&client, live, 4).await;
-    let said = done(&cluster.nodes[0], &["node", "check", "3"]);
+    let said = allowed(&cluster.nodes[0], &["node", "check", "3"]);
     assert_eq!(said, "node 3 can be decommissioned; replicas to copy: 1\n");
     let replica = "SELECT max(id) FROM phantom.replicas WHERE node = 3 AND role = 'voter'";
     // Leases also leave a node whose disk is slow for a moment.
     let moves = "SELECT count(*) FROM phantom.moves WHERE move NOT LIKE '%lease%'";
-    let before = (number(&client, replica).await, number(&client, moves).await);
+    let before = (
+        once_shown(&client, replica).await,
+        number(&client, moves).await,
+    );
 
     cluster.nodes.remove(2);
     let suspect = "SELECT count(*) FROM phantom.events WHERE node = 3 AND event = 'suspect'";
@@ -251,6 +270,9 @@ async fn a_lost_node_that_returns_in_time_keeps_its_replica() {
     until(&client, live, 4).await;
     let caught_up = format!("SELECT count(*) FROM phantom.replicas WHERE applied >= {missed}");
     until(&client, &caught_up, 3).await;
-    let after = (number(&client, replica).await, number(&client, moves).await);
+    let after = (
+        once_shown(&client, replica).await,
+        number(&client, moves).await,
+    );
     assert_eq!(after, before, "nothing was moved or copied");
 }

@@ -1,7 +1,7 @@
 //! Damage to one node of three is mended from the others.
 
 use crate::cluster::{
-    at_last, insert_at_last, lease_holder, number, rpc_of, start, start_with, until,
+    at_last, insert_at_last, lease_holder, number, once_shown, rpc_of, start, start_with, until,
     until_three_voters,
 };
 use crate::node::{Node, eventually, free_address};
@@ -80,7 +80,7 @@ fn flip(file: &Path) {
 
 async fn replica_on(client: &Client, node: i64) -> i64 {
     let query = format!("SELECT id FROM phantom.replicas WHERE node = {node}");
-    number(client, &query).await
+    once_shown(client, &query).await
 }
 
 async fn until_replaced(client: &Client, node: i64, before: i64) {

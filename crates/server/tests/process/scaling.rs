@@ -191,9 +191,8 @@ async fn the_next_manager_goes_on_with_a_change_and_repeats_its_order() {
     let first = start("1", "");
     let [second, third] = ["2", "3"].map(|name| start(name, &rpc_of(&first)));
     until_three_voters(&second.connect().await).await;
-    let manager = lease_holder(&second.connect().await).await as usize;
     let mut nodes = vec![first, second, third];
-    let client = nodes[manager % 3].connect().await;
+    let client = nodes[1].connect().await;
 
     ask_for(&client, 4).await;
     let unanswered = server.next().await;
@@ -205,12 +204,16 @@ async fn the_next_manager_goes_on_with_a_change_and_repeats_its_order() {
     ] {
         assert_eq!(unanswered.body[key], value);
     }
+    // Only now: if another one has become the manager since the order, that one repeats it.
+    let manager = lease_holder(&client).await as usize;
+    let client = nodes[manager % 3].connect().await;
     drop(nodes.remove(manager - 1));
     let repeated = server.next().await;
     assert_eq!(repeated.body, unanswered.body);
     assert_eq!(repeated.headers["idempotency-key"], "scaling-1");
     let join = repeated.body["members"][manager % 3]["address"].clone();
-    repeated.answer(StatusCode::ACCEPTED, "");
+    // Its sender may be the manager no more.
+    let _ = repeated.answer.send((StatusCode::ACCEPTED, String::new()));
     let begun = until_decided(&client, "detail = 'the nodes are yet to join'");
     server.answer_until(StatusCode::ACCEPTED, "", begun).await;
     let _fourth = start("4", join.as_str().expect("an address"));

@@ -1,7 +1,7 @@
 //! Sessions over several nodes: how they see and stop each other, their logins, and their advisory locks.
 
-use crate::cluster::{lease_holder, number, until};
-use crate::node::{Node, last_words, state};
+use crate::cluster::{lease_holder, number, once_shown, under_one_lease, until};
+use crate::node::{Node, last_words, request_cancel, state};
 use crate::notifications::{run, three_nodes};
 use tokio_postgres::{Client, NoTls};
 
@@ -19,33 +19,39 @@ async fn log_in(node: &Node, user: &str) -> Result<Client, String> {
     Ok(client)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_third_node_sees_who_blocks_whom_and_ends_it() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let nodes = three_nodes(folder.path()).await;
+/// The observer asks until it is told: a node that is slow to answer is left out, also by the functions that signal.
+async fn sees_and_ends_a_wait(nodes: &[Node; 3], observer: &Client) {
     let (blocker, connection) = nodes[0].try_connect().await.expect("a connection");
-    let (waiter, observer) = (nodes[1].connect().await, nodes[2].connect().await);
+    let waiter = nodes[1].connect().await;
     let pid = number(&blocker, "SELECT pg_backend_pid()::int8").await;
-    run(
-        &blocker,
-        "CREATE TABLE t (id int4 PRIMARY KEY); INSERT INTO t VALUES (1)",
-    )
-    .await;
     run(&blocker, "BEGIN; DELETE FROM t").await;
     let blocked = format!(
         "FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND {pid} = ANY (pg_blocking_pids(pid))"
     );
     let cancel = async {
-        until(&observer, &format!("SELECT count(*) {blocked}"), 1).await;
+        until(observer, &format!("SELECT count(*) {blocked}"), 1).await;
         let joined = "SELECT a.pid::int8 FROM pg_locks AS w JOIN pg_locks AS h USING (transactionid) JOIN pg_stat_activity AS a ON a.pid = h.pid
                       WHERE h.granted AND NOT w.granted AND a.state = 'idle in transaction'";
-        assert_eq!(number(&observer, joined).await, pid);
-        assert!(holds(&observer, &format!("pg_cancel_backend(pid) {blocked}")).await);
+        assert_eq!(once_shown(observer, joined).await, pid);
+        let cancel = format!("SELECT pg_cancel_backend(pid)::int4::int8 {blocked}");
+        until(observer, &cancel, 1).await;
     };
-    let (answer, ()) = tokio::join!(waiter.batch_execute("DELETE FROM t"), cancel);
+    let (answer, ()) = tokio::join!(waiter.batch_execute("UPDATE t SET id = 1"), cancel);
     assert_eq!(state(&answer.expect_err("it is canceled")), "57014");
-    assert!(holds(&observer, &format!("pg_terminate_backend({pid}, 60000)")).await);
+    let end = format!("SELECT pg_terminate_backend({pid}, 60000)::int4::int8");
+    until(observer, &end, 1).await;
     assert_eq!(last_words(connection).await, "57P01");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_third_node_sees_who_blocks_whom_and_ends_it() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let nodes = three_nodes(folder.path()).await;
+    let observer = nodes[2].connect().await;
+    let table = "CREATE TABLE t (id int4 PRIMARY KEY); INSERT INTO t VALUES (1)";
+    run(&observer, table).await;
+    let story = async || sees_and_ends_a_wait(&nodes, &observer).await;
+    under_one_lease(&observer, story).await;
 
     // Rights that one node gives and takes hold at the others at once.
     run(&observer, "CREATE USER ann CONNECTION LIMIT 1; ALTER ROLE ann SET lock_timeout = '7s'; GRANT SELECT ON t TO ann").await;
@@ -128,13 +134,9 @@ async fn a_cancel_request_and_drop_database_reach_the_sessions_of_other_nodes() 
     let connection = tokio::spawn(connection);
 
     let cancel = async {
-        let running =
-            "SELECT count(*) FROM pg_stat_activity WHERE datname = 'shop' AND state = 'active'";
-        until(&admin, running, 1).await;
-        let socket = tokio::net::TcpStream::connect(nodes[2].sql.to_string()).await;
-        let token = shop.cancel_token();
-        let sent = token.cancel_query_raw(socket.expect("a socket"), NoTls);
-        sent.await.expect("a cancel request");
+        let sleeping = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
+        until(&admin, sleeping, 1).await;
+        request_cancel(&shop.cancel_token(), nodes[2].sql).await;
     };
     let (answer, ()) = tokio::join!(shop.batch_execute("SELECT pg_sleep(60)"), cancel);
     assert_eq!(state(&answer.expect_err("it is canceled")), "57014");

@@ -1,6 +1,10 @@
 //! A query over three processes, whose shards split, move and lose their node while its rows are read.
 
-use crate::cluster::{at_last, lease_holder, rpc_of, start_with, until, until_three_voters};
+use crate::cluster::{
+    at_last, lease_holder, rpc_of, start_with, under_one_lease, until, until_three_voters,
+};
+use crate::node::DEADLINE;
+use std::time::Instant;
 use tokio_postgres::{Client, SimpleQueryMessage};
 
 const ROWS: i64 = 60_000;
@@ -29,6 +33,18 @@ async fn read_around(client: &Client, meanwhile: impl AsyncFnOnce()) {
     assert!(ids.iter().copied().eq(1..=ROWS), "{} rows", ids.len());
 }
 
+/// Runs a query until each node scans a part of it. A gateway hears only after seconds that a node is not drained any more.
+async fn until_all_scan(client: &Client, query: &str) {
+    let began = Instant::now();
+    loop {
+        let plan = column(client, &format!("EXPLAIN ANALYZE {query}")).await;
+        if plan.join("\n").matches("slices=").count() == 3 {
+            return;
+        }
+        assert!(began.elapsed() < DEADLINE, "{plan:?}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_query_outlives_a_split_a_move_and_a_node() {
     let folder = tempfile::tempdir().expect("a folder");
@@ -50,17 +66,21 @@ async fn a_query_outlives_a_split_a_move_and_a_node() {
     nodes.extend([start("2", &join), start("3", &join)]);
     let first = nodes[0].connect().await;
     until_three_voters(&first).await;
-    let holder = lease_holder(&first).await;
-    let gateway = &nodes[holder as usize % 3];
-    let (client, operator) = (gateway.connect().await, gateway.connect().await);
-    column(&client, "SET phantom.executor = datafusion").await;
-    let plan = column(&client, "EXPLAIN ANALYZE SELECT sum(id) FROM t").await;
-    let plan = plan.join("\n");
-    assert!(plan.contains(&format!("read={ROWS} ")), "{plan}");
-    assert!(
-        plan.contains(&format!("Node {holder}: ")) && !plan.contains("failed="),
-        "{plan}"
-    );
+    let (holder, client, operator) = under_one_lease(&first, async || {
+        let holder = lease_holder(&first).await;
+        let gateway = &nodes[holder as usize % 3];
+        let (client, operator) = (gateway.connect().await, gateway.connect().await);
+        column(&client, "SET phantom.executor = datafusion").await;
+        let plan = column(&client, "EXPLAIN ANALYZE SELECT sum(id) FROM t").await;
+        let plan = plan.join("\n");
+        assert!(plan.contains(&format!("read={ROWS} ")), "{plan}");
+        assert!(
+            plan.contains(&format!("Node {holder}: ")) && !plan.contains("failed="),
+            "{plan}"
+        );
+        (holder, client, operator)
+    })
+    .await;
 
     let act = async |sql: &str| at_last(async || operator.execute(sql, &[]).await).await;
     read_around(&client, async || {
@@ -76,12 +96,12 @@ async fn a_query_outlives_a_split_a_move_and_a_node() {
     // Each replica scans one of the three shards, whoever has the leases, and sees every commit.
     column(&client, "SET phantom.spread = always").await;
     let noted = "SELECT count(*) FROM t WHERE note = 'new'";
+    until_all_scan(&client, noted).await;
     for (count, id) in (1..).zip([1, 30_000, ROWS, 2]) {
         act(&format!("UPDATE t SET note = 'new' WHERE id = {id}")).await;
         assert_eq!(column(&client, noted).await, [format!("{count}")]);
     }
-    let plan = column(&client, &format!("EXPLAIN ANALYZE {noted}")).await;
-    assert_eq!(plan.join("\n").matches("slices=").count(), 3, "{plan:?}");
+    until_all_scan(&client, noted).await;
 
     // The node of the first shard, which has several slices, is killed.
     let victim = nodes.remove(lease_holder(&operator).await as usize - 1);

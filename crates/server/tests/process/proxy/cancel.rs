@@ -1,6 +1,6 @@
 //! Cancel requests reach the node that they are for.
 
-use super::{Nodes, Proxy, place, statements};
+use super::{Nodes, Proxy, one_on_each, statements};
 use crate::node::{cancel, eventually, state};
 use tokio::task::JoinHandle;
 use tokio_postgres::{Client, Error};
@@ -22,8 +22,7 @@ fn sleep(client: Client, nodes: &Nodes) -> JoinHandle<(Result<(), Error>, Client
 async fn a_request_stops_its_own_statement_only() {
     let nodes = Nodes::start(2);
     let proxy = Proxy::of(&nodes);
-    let (one, other) = (proxy.node.connect().await, proxy.node.connect().await);
-    assert_ne!(place(&one, &nodes).await, place(&other, &nodes).await);
+    let [(one, _), (other, _)] = one_on_each(&proxy, &nodes).await;
     let tokens = [one.cancel_token(), other.cancel_token()];
     let (one, other) = (sleep(one, &nodes), sleep(other, &nodes));
     cancel(&tokens[1], proxy.node.sql, &other).await;

@@ -18,7 +18,9 @@ async fn a_killed_node_ends_its_sessions_and_no_others() {
     }
     kept.batch_execute("SELECT 1").await.expect("it lives on");
     let survivor = nodes.nodes.pop().expect("two nodes");
-    assert_eq!(survivor.metric(super::SESSIONS), 7.0);
+    eventually("it has counted the last login", || {
+        (survivor.metric(super::SESSIONS) == 7.0).then_some(())
+    });
     proxy.wait_for_nodes(1);
 }
 

@@ -6,7 +6,7 @@ mod failures;
 mod spread;
 mod tls;
 
-use crate::node::{Connection, Node, eventually, program};
+use crate::node::{Connection, Node, eventually, free_address, program, start_on};
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener};
 use std::process::Command;
@@ -28,11 +28,12 @@ impl Nodes {
         let folders: Vec<TempDir> = (0..count)
             .map(|_| tempfile::tempdir().expect("a folder"))
             .collect();
+        // A proxy goes on asking at the port of one that is killed, which the nodes of other tests must not get.
+        let start = |folder: &TempDir| {
+            Node::run(start_on(folder.path(), &free_address()), folder.path()).expect("a start")
+        };
         Nodes {
-            nodes: folders
-                .iter()
-                .map(|folder| Node::start(folder.path()))
-                .collect(),
+            nodes: folders.iter().map(start).collect(),
             _folders: folders,
         }
     }
@@ -108,14 +109,21 @@ impl Proxy {
 
 /// A session on each of two nodes: of the first, of the second.
 async fn one_on_each(proxy: &Proxy, nodes: &Nodes) -> [(Client, Connection); 2] {
-    // One that was late for a probe gets none.
-    proxy.wait_for_nodes(2);
-    let one = proxy.node.try_connect().await.expect("a session");
-    let other = proxy.node.try_connect().await.expect("a session");
-    match place(&one.0, nodes).await {
-        0 => [one, other],
-        _ => [other, one],
+    let (one, other) = (on_either(proxy).await, on_either(proxy).await);
+    match (place(&one.0, nodes).await, place(&other.0, nodes).await) {
+        (0, 1) => [one, other],
+        (1, 0) => [other, one],
+        places => panic!("both are on one node: {places:?}"),
     }
+}
+
+/// A session that both of two nodes could have got: one that was late for a probe gets none. Its node counts it, which a node does
+/// only after the end of the login.
+async fn on_either(proxy: &Proxy) -> (Client, Connection) {
+    proxy.wait_for_nodes(2);
+    let (client, connection) = proxy.node.try_connect().await.expect("a session");
+    client.batch_execute("SELECT 1").await.expect("an answer");
+    (client, connection)
 }
 
 /// Which node a session is on: the one that counts its statement. Nobody else may run any meanwhile.

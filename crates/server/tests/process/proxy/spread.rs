@@ -1,13 +1,13 @@
 //! How sessions are spread, and what is told of it.
 
-use super::{Nodes, Proxy, place};
+use super::{Nodes, Proxy, on_either, place};
 use crate::node::eventually;
 use tokio_postgres::Client;
 
 async fn connect(proxy: &Proxy, count: usize) -> Vec<Client> {
     let mut clients = Vec::new();
     for _ in 0..count {
-        clients.push(proxy.node.connect().await);
+        clients.push(on_either(proxy).await.0);
     }
     clients
 }
@@ -30,9 +30,6 @@ async fn every_policy_spreads_sessions_its_way() {
         match expected {
             Some(expected) => assert_eq!(sessions, expected, "{policy}"),
             None => assert_eq!(sessions.iter().sum::<f64>(), 12.0, "{policy}"),
-        }
-        for client in &clients {
-            client.batch_execute("SELECT 1").await.expect("an answer");
         }
         drop(clients);
         eventually("the sessions have ended", || {
@@ -71,7 +68,9 @@ async fn tells_what_it_counts() {
         assert_eq!(metric("phantomdb_proxy_sessions", node), 2.0);
         assert_eq!(metric("phantomdb_proxy_sessions_total", node), 2.0);
         assert_eq!(metric("phantomdb_proxy_failures_total", node), 0.0);
-        assert_eq!(metric("phantomdb_proxy_node_up", node), 1.0);
+        eventually("it is in time for a probe", || {
+            (metric("phantomdb_proxy_node_up", node) == 1.0).then_some(())
+        });
         assert_eq!(metric("phantomdb_proxy_connect_seconds_count", node), 2.0);
     }
     let bytes = |node: usize| {
@@ -90,7 +89,9 @@ async fn tells_what_it_counts() {
     for node in &nodes.nodes {
         assert!(table.contains(&node.sql.to_string()), "{table}");
     }
-    assert_eq!(proxy.node.get("/ready").1, "ready\n");
+    eventually("the proxy is ready", || {
+        (proxy.node.get("/ready").1 == "ready\n").then_some(())
+    });
     proxy.node.signal("USR1");
     let lines = proxy.node.said(6);
     assert!(lines[1].contains("address"), "{lines:?}");

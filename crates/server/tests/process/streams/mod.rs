@@ -230,8 +230,10 @@ async fn a_stream_goes_on_at_another_node_without_a_gap_or_a_double() {
                 // On a busy machine a new lease holder may take longer than a read waits.
                 Err(failure) if failure == GONE || failure == "57P03" => {
                     drop(stream);
-                    stream = resume(&nodes[2], position).await;
-                    moved_at = moved_at.or((count >= 40).then_some(count));
+                    // It must be at the first node when that is killed.
+                    let is_killed = count >= 40;
+                    stream = resume(&nodes[if is_killed { 2 } else { 0 }], position).await;
+                    moved_at = moved_at.or(is_killed.then_some(count));
                     continue;
                 }
                 read => read.expect("a transaction"),

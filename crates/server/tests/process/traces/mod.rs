@@ -3,7 +3,8 @@
 mod receiver;
 
 use crate::cluster::{
-    at_last, lease_holder, number, rpc_of, start, start_with, until, until_three_voters,
+    at_last, lease_holder, number, rpc_of, start, start_with, under_one_lease, until,
+    until_three_voters,
 };
 use crate::node::{self, DEADLINE, Node, state};
 use crate::notifications::run;
@@ -11,6 +12,7 @@ use bytes::Bytes;
 use futures::SinkExt;
 use parking_lot::Mutex;
 use receiver::Receiver;
+use std::cell::Cell;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
@@ -276,28 +278,34 @@ async fn the_lease_holder_sends_its_spans_back() {
     at_last(async || client.execute(create, &[]).await).await;
     let insert = "INSERT INTO t VALUES (1) ON CONFLICT DO NOTHING";
     at_last(async || client.execute(insert, &[]).await).await;
-    // The first, which has no receiver, unless the machine is starved.
-    let holder = lease_holder(&client).await.to_string();
-    let (gateway, own) = match holder.as_str() {
-        "2" => (&others[1], "3"),
-        _ => (&others[0], "2"),
-    };
-    update_after_wait(&client, &gateway.connect().await, 1).await;
+    let last_trace = Cell::new(0);
+    under_one_lease(&client, async || {
+        // The first, which has no receiver, unless the machine is starved.
+        let holder = lease_holder(&client).await.to_string();
+        let (gateway, own) = match holder.as_str() {
+            "2" => (&others[1], "3"),
+            _ => (&others[0], "2"),
+        };
+        let id = last_trace.get() + 1;
+        last_trace.set(id);
+        update_after_wait(&first.connect().await, &gateway.connect().await, id).await;
 
-    let trace = receiver.trace_with(1, "UPDATE t");
-    let wait = trace.0.iter().find(|span| span.name == "lock wait");
-    let wait = wait.expect("a wait");
-    assert!(trace.path(wait).starts_with("UPDATE t > execute > shard."));
-    assert_eq!(wait.get("phantomdb.node"), holder);
-    let path = "UPDATE t > commit > shard.commit";
-    let call = trace.at(path);
-    let told = ["node", "peer", "shard"].map(|it| call.get(&format!("phantomdb.{it}")));
-    assert_eq!(told, [own, holder.as_str(), "1"]);
-    for step in ["queue", "write", "sync", "replicate", "apply"] {
-        let span = trace.at(&format!("{path} > shard.commit > log > log.{step}"));
-        assert!(call.holds(span), "{step}");
-        assert_eq!(span.get("phantomdb.node"), holder);
-    }
+        let trace = receiver.trace_with(id, "UPDATE t");
+        let wait = trace.0.iter().find(|span| span.name == "lock wait");
+        let wait = wait.expect("a wait");
+        assert!(trace.path(wait).starts_with("UPDATE t > execute > shard."));
+        assert_eq!(wait.get("phantomdb.node"), holder);
+        let path = "UPDATE t > commit > shard.commit";
+        let call = trace.at(path);
+        let told = ["node", "peer", "shard"].map(|it| call.get(&format!("phantomdb.{it}")));
+        assert_eq!(told, [own, holder.as_str(), "1"]);
+        for step in ["queue", "write", "sync", "replicate", "apply"] {
+            let span = trace.at(&format!("{path} > shard.commit > log > log.{step}"));
+            assert!(call.holds(span), "{step}");
+            assert_eq!(span.get("phantomdb.node"), holder);
+        }
+    })
+    .await;
 }
 
 /// Keeps the names of spans.
