@@ -9,8 +9,8 @@ use tokio_postgres::{CancelToken, Client, Error, NoTls};
 const SLEEP: &str = "SELECT pg_sleep(3600)";
 const ENDLESS: &str = "SELECT sum(x.a + y.a + z.a) FROM t x, t y, t z";
 const WAITING: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Admission'";
-const RUNNING: &str = "SELECT count(*) FROM pg_stat_activity WHERE query = 'SELECT pg_sleep(3600)' \
-                       AND state = 'active' AND wait_event IS NULL";
+/// These have their turn. A statement is `active` before it has asked for one.
+const SLEEPING: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
 
 async fn log_in(node: &Node, user: &str, database: &str) -> Result<Client, Error> {
     let url = format!("postgres://{user}@{}/{database}", node.sql);
@@ -59,7 +59,7 @@ async fn a_role_at_its_limit_waits_is_refused_and_still_ends_its_transactions() 
     let (ann, locker) = (as_user(&node, "ann").await, as_user(&node, "ann").await);
     run(&locker, "BEGIN; DELETE FROM t WHERE a = 1").await;
     let (sleep_token, sleep) = begin(as_user(&node, "ann").await, SLEEP);
-    until(&admin, RUNNING, 1).await;
+    until(&admin, SLEEPING, 1).await;
 
     run(&ann, "SET phantom.max_queue_time = '50ms'").await;
     assert_eq!(
@@ -109,7 +109,7 @@ async fn the_limit_of_a_database_is_shared_by_its_roles() {
                   ALTER ROLE bob SET phantom.max_queue_time = 1";
     run(&admin, limits).await;
     let (_, sleep) = begin(as_user(&node, "ann").await, SLEEP);
-    until(&admin, RUNNING, 1).await;
+    until(&admin, SLEEPING, 1).await;
     let bob = as_user(&node, "bob").await;
     assert_eq!(
         failure(&bob, "SELECT 1").await,
@@ -134,7 +134,7 @@ async fn statements_that_sleep_are_in_no_other_ones_way() {
     for _ in 0..count {
         sleeps.push(begin(as_user(&node, "ann").await, SLEEP));
     }
-    until(&admin, RUNNING, count as i64).await;
+    until(&admin, SLEEPING, count as i64).await;
     let ann = as_user(&node, "ann").await;
     assert_eq!(number(&ann, "SELECT count(DISTINCT a) FROM t").await, 5000);
     let refused = "SELECT sum(refused)::int8 FROM phantom.admission";
@@ -149,9 +149,9 @@ async fn an_overloaded_node_refuses_queries_and_answers_point_reads_and_its_supe
     run(&reader, "SET phantom.max_queue_time = 1").await;
     run(&hasty, "SET phantom.max_queue_time = 1").await;
     // One execution shows that it is long.
-    run(&admin, "SET statement_timeout = '1s'").await;
-    assert!(failure(&admin, ENDLESS).await.starts_with("57014"));
-    run(&admin, "RESET statement_timeout").await;
+    let limited = node.connect().await;
+    run(&limited, "SET statement_timeout = '1s'").await;
+    assert!(failure(&limited, ENDLESS).await.starts_with("57014"));
 
     let mut endless = Vec::new();
     for _ in 0..12

@@ -5,10 +5,12 @@
 use super::define::{Definitions, float8, wrong};
 use super::{Registry, ScalarFunction, Volatility};
 use crate::context::StatementContext;
+use crate::session::shared::SessionShared;
 use crate::table_codec::advisory_lock_key;
 use Mode::{Exclusive, Shared};
 use futures::future::{Either, select};
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 use txn::Holder::{self, Session, Transaction};
 use txn::WaitPolicy;
@@ -94,14 +96,32 @@ pub(super) fn register(registry: &mut Registry) {
     });
     d.strict("pg_sleep(float8) void", |ctx, args| {
         let (seconds, clock) = (float8(args, 0)?, ctx.env.clock.clone());
+        let session = ctx.effects.session().ok().map(|(_, shared)| shared);
         wait(ctx, "pg_sleep", async move {
             if seconds > 0.0 {
+                let _shown = session.map(ShownSleep::begin);
                 let span = Duration::from_secs_f64(seconds.min(MAX_SLEEP_SECONDS));
                 clock.sleep(span).await;
             }
             Ok(Datum::void())
         })
     });
+}
+
+/// Shows in `pg_stat_activity` that a session sleeps, until this is dropped.
+struct ShownSleep(Arc<SessionShared>);
+
+impl ShownSleep {
+    fn begin(session: Arc<SessionShared>) -> Self {
+        session.activity.lock().sleeps += 1;
+        ShownSleep(session)
+    }
+}
+
+impl Drop for ShownSleep {
+    fn drop(&mut self) {
+        self.0.activity.lock().sleeps -= 1;
+    }
 }
 
 fn lock(ctx: &StatementContext, args: &[Datum], holder: Holder, mode: Mode) -> Result<Datum> {

@@ -81,6 +81,7 @@ fn details(survey: &Survey, session: &SessionLine) -> Result<Values> {
             .wait(session)
             .map(|lock| ("Lock", lock_type(&lock.key)))
             .or(activity.admission.map(|wait| ("Admission", wait.name())))
+            .or((activity.sleeps > 0).then_some(("Timeout", "PgSleep")))
             .unzip(),
         _ => (Some("Client"), Some("ClientRead")),
     };

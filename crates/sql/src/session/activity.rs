@@ -73,6 +73,9 @@ pub struct Activity {
     pub state_change: i64,
     #[serde(default)]
     pub admission: Option<Wait>,
+    /// Calls of `pg_sleep` that have begun and not ended.
+    #[serde(default)]
+    pub sleeps: u32,
     /// While it sends a change stream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stream: Option<Box<crate::streams::Progress>>,
