@@ -1,6 +1,7 @@
 //! Two sessions at one node, step by step: what one does to the other through locks, snapshots and definitions.
 
 use crate::gateways::Client;
+use sql::cancel::CancelReason;
 use sql::instance::{Instance, InstanceOptions};
 use std::sync::Arc;
 
@@ -398,5 +399,30 @@ async fn a_notice_is_sent_by_the_setting_that_held_when_it_was_raised() {
     let notices = client.session.take_notices();
     let messages = Vec::from_iter(notices.iter().map(|it| it.body.message.as_str()));
     assert_eq!(messages, ["table \"told\" does not exist, skipping"]);
+    world.end().await;
+}
+
+#[tokio::test]
+async fn a_cancel_request_between_two_statements_ends_their_query_string_and_an_old_timeout_does_not()
+ {
+    let mut world = World::new(ROWS).await;
+    let cancel = world.a.session.cancel_token();
+    for (reason, failure) in [
+        (CancelReason::Request, Some("57014")),
+        (CancelReason::StatementTimeout, None),
+    ] {
+        let session = &mut world.a.session;
+        let mut script = session.simple("DELETE FROM t WHERE id = 1; DELETE FROM t WHERE id = 2");
+        assert!(matches!(
+            session.next_simple(&mut script).await,
+            Some(Ok(_))
+        ));
+        cancel.cancel_for(reason);
+        let second = session.next_simple(&mut script).await.expect("an answer");
+        assert_eq!(second.as_ref().err().map(|it| it.state.as_str()), failure);
+        assert!(session.next_simple(&mut script).await.is_none());
+        let left = world.a.ok("SELECT id FROM t").await;
+        assert_eq!(left.len(), if failure.is_some() { 3 } else { 1 });
+    }
     world.end().await;
 }

@@ -89,6 +89,15 @@ impl CancelToken {
         }
     }
 
+    /// Forgets only that the time of an earlier statement has run out.
+    pub fn reset_timeout(&self) {
+        self.0.steps.store(0, Ordering::Relaxed);
+        let timeout = CancelReason::StatementTimeout as u8;
+        if self.is_canceled() && self.0.reason.load(Ordering::Relaxed) == timeout {
+            self.reset();
+        }
+    }
+
     pub fn is_canceled(&self) -> bool {
         self.0.canceled.load(Ordering::Acquire)
     }

@@ -123,6 +123,14 @@ impl Session {
         self.begin_time_limit();
     }
 
+    /// The next statement of a query string begins. It has its own time, but a cancel request is for all of the string.
+    pub(super) fn begin_limits_in_script(&mut self) {
+        self.has_limits = true;
+        self.refresh_settings();
+        self.shared.cancel.reset_timeout();
+        self.begin_time_limit();
+    }
+
     /// What comes next is another statement.
     pub(super) fn end_limits(&mut self) {
         self.has_limits = false;

@@ -30,10 +30,10 @@ impl Session {
 
     /// Carries a command out.
     pub async fn replicate(&mut self, text: &str) -> Result<Replicated> {
-        self.note_query(text);
-        self.refresh_settings();
         let cancel = self.cancel_token();
         cancel.reset();
+        self.note_query(text);
+        self.refresh_settings();
         let command = Command::parse(text)?;
         if self.status() == TransactionStatus::Failed {
             return Err(Error::new(

@@ -58,12 +58,13 @@ impl Session {
     pub async fn next_simple(&mut self, query: &mut SimpleQuery<'_>) -> Option<Result<Response>> {
         let sql = query.text;
         if !std::mem::replace(&mut query.is_taken_apart, true) {
+            // First, so that no cancel request is forgotten once the statement shows as active.
+            self.end_limits();
+            self.begin_limits();
             self.note_query(sql);
             let commented = Commented::of(sql);
             query.parent = commented.parent;
             self.begin_trace(query.parent);
-            self.end_limits();
-            self.begin_limits();
             let mut limit = self.time_limit();
             let trace = self.tracing.last.clone();
             let steps = {
@@ -79,6 +80,7 @@ impl Session {
                 }
             }
         } else if !query.steps.is_empty() {
+            self.begin_limits_in_script();
             self.begin_trace(query.parent);
         }
         let Some(step) = query.steps.pop_front() else {
@@ -106,7 +108,6 @@ impl Session {
             Step::Ready(prepared, params) => (prepared, params),
             Step::Checked(text) => {
                 self.came_micros = Some(self.instance.env.clock.wall_micros());
-                self.begin_limits();
                 let mut limit = self.time_limit();
                 self.trace_text(&text);
                 let trace = self.tracing.last.clone();
