@@ -15,7 +15,7 @@ const MOVE_BYTES: u64 = 4 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Goal {
-    /// No leases and no sessions.
+    /// No leases and no sessions, or silent for so long that others take its leases.
     Drained,
     /// It has left the cluster.
     Gone,
@@ -24,7 +24,10 @@ pub enum Goal {
 impl Goal {
     fn is_reached(self, node: &Node) -> bool {
         match self {
-            Goal::Drained => node.leases.unwrap_or(0) + node.sessions.unwrap_or(0) == 0,
+            Goal::Drained => match node.leases.zip(node.sessions) {
+                Some(left) => left == (0, 0),
+                None => ["suspect", "dead"].contains(&node.state.as_str()) || node.wanted == "gone",
+            },
             Goal::Gone => node.wanted == "gone",
         }
     }
@@ -118,6 +121,12 @@ mod tests {
         };
         assert!(!Goal::Drained.is_reached(&node));
         (node.leases, node.sessions) = (Some(0), Some(0));
+        assert!(Goal::Drained.is_reached(&node));
+        // One look that it does not answer says nothing.
+        (node.leases, node.sessions) = (None, None);
+        node.state = "draining".to_owned();
+        assert!(!Goal::Drained.is_reached(&node));
+        node.state = "suspect".to_owned();
         assert!(Goal::Drained.is_reached(&node));
         // It holds nothing and has not left yet.
         node.replicas = None;
