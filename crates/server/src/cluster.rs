@@ -47,7 +47,7 @@ const FACTS_INTERVAL: Duration = Duration::from_secs(1);
 const REPLICAS_PER_ROUND: usize = 1000;
 
 /// How long the founder of a cluster listens for members of another one that know its address: they try to reach a peer that
-/// is gone once a second (`rpc::limits`).
+/// is gone twice a second (`rpc::limits`), those of release 0.1 once.
 const FOUNDER_LISTENS: Duration = Duration::from_millis(1100);
 
 /// Between two looks at where names lead, for a node that has not found its cluster.

@@ -52,7 +52,7 @@ pub const UNSENT_BYTES: u32 = 128 << 10;
 /// How long a side that refused waits for the other one to have read why.
 pub const LINGER: Duration = Duration::from_millis(500);
 
-/// The same complaint is logged once in this time; a peer that is refused comes back every second.
+/// The same complaint is logged once in this time; a peer that is refused comes back twice a second.
 pub const REPEATED_LOG: Duration = Duration::from_secs(60);
 
 /// After an accept failed for want of file descriptors or memory.
@@ -110,7 +110,7 @@ impl Default for Limits {
             pending_calls: MAX_SERVED_CALLS,
             handshake: Duration::from_secs(3),
             backoff_first: Duration::from_millis(20),
-            backoff_longest: Duration::from_secs(1),
+            backoff_longest: Duration::from_millis(500),
             ping_every: Duration::from_secs(1),
             silence: Duration::from_secs(5),
             far_ping_every: Duration::from_millis(200),
