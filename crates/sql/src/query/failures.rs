@@ -48,7 +48,7 @@ const MATCHING: [&str; 5] = ["op !~", "op !~*", "op ~", "op ~*", "pg_input_is_va
 const ARITHMETIC: [&str; 3] = ["op +", "op -", "op *"];
 
 /// Whether it may fail for some rows. A subquery counts as such a part.
-pub(crate) fn has_failing_part(term: &Expr) -> bool {
+pub(super) fn has_failing_part(term: &Expr) -> bool {
     term.exists(|part| Ok(may_fail(part))).unwrap_or(true)
 }
 

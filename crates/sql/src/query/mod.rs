@@ -74,7 +74,7 @@ pub mod errors;
 pub(crate) mod expressions;
 pub(crate) mod extension_calls;
 pub(crate) mod facts;
-pub(crate) mod failures;
+mod failures;
 mod fallback;
 mod foreign_scan;
 pub(crate) mod formulas;

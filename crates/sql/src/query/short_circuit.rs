@@ -23,6 +23,31 @@ pub(super) fn guarded(plan: LogicalPlan) -> Result<LogicalPlan> {
     plan.transform_up_throughout(guard_step).data()
 }
 
+/// A step of values in which `a AND f OR b AND f` stays so. The simplifier would make `f AND (a OR b)` of it, but does not look into
+/// `CASE true WHEN`. In a condition on rows, PostgreSQL also takes `f` out.
+pub(super) fn with_own_guards(step: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    if !has_values(&step) {
+        return Ok(Transformed::no(step));
+    }
+    let shares_call = |part: &Expr| {
+        let pair = junction(part).filter(|it| it.op == Operator::Or);
+        pair.is_some_and(|pair| {
+            let [left, right] = [&pair.left, &pair.right].map(|it| split_conjunction(it));
+            (right.iter()).any(|it| left.contains(it) && has_guarded_call(it))
+        })
+    };
+    let apart = |mut part: Expr| {
+        let is_shared = shares_call(&part);
+        if let (true, Expr::BinaryExpr(pair)) = (is_shared, &mut part) {
+            let branch = (lit(true).into(), std::mem::take(&mut pair.right));
+            *pair.right = Expr::Case(Case::new(Some(lit(true).into()), vec![branch], None));
+        }
+        Ok(Transformed::new_transformed(part, is_shared))
+    };
+    let is_needed = |item: &Expr| item.exists(|it| Ok(shares_call(it))).unwrap_or(false);
+    change_values(step, is_needed, |item| item.transform_up(apart).data())
+}
+
 fn guard_step(step: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
     match step {
         LogicalPlan::Filter(mut filter) if needs_guard(&filter.predicate) => {
@@ -35,25 +60,37 @@ fn guard_step(step: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
             join.on = keys.collect::<Result<_>>()?;
             Ok(Transformed::yes(LogicalPlan::Join(join)))
         }
-        LogicalPlan::Projection(_)
-        | LogicalPlan::Aggregate(_)
-        | LogicalPlan::Window(_)
-        | LogicalPlan::Sort(_) => {
-            let names = NamePreserver::new(&step);
-            let mut item = |item: Expr| {
-                if !needs_guard(&item) {
-                    return Ok(Transformed::no(item));
-                }
-                let name = names.save(&item);
-                Ok(Transformed::yes(name.restore(as_value(item)?)))
-            };
-            step.transform_expressions(|expr| match expr {
-                Expr::GroupingSet(_) => expr.map_children(&mut item),
-                _ => item(expr),
-            })
-        }
+        _ if has_values(&step) => change_values(step, needs_guard, as_value),
         _ => Ok(Transformed::no(step)),
     }
+}
+
+fn has_values(step: &LogicalPlan) -> bool {
+    use LogicalPlan as P;
+    matches!(
+        step,
+        P::Projection(_) | P::Aggregate(_) | P::Window(_) | P::Sort(_)
+    )
+}
+
+/// The values keep their names.
+fn change_values(
+    step: LogicalPlan,
+    is_needed: impl Fn(&Expr) -> bool,
+    change: impl Fn(Expr) -> Result<Expr>,
+) -> Result<Transformed<LogicalPlan>> {
+    let names = NamePreserver::new(&step);
+    let mut item = |item: Expr| {
+        if !is_needed(&item) {
+            return Ok(Transformed::no(item));
+        }
+        let name = names.save(&item);
+        Ok(Transformed::yes(name.restore(change(item)?)))
+    };
+    step.transform_expressions(|expr| match expr {
+        Expr::GroupingSet(_) => expr.map_children(&mut item),
+        _ => item(expr),
+    })
 }
 
 /// A filter's terms without calls also stand by themselves: so they have estimates, and can go to other nodes.

@@ -21,15 +21,15 @@ use types::SqlType;
 const MAX_SHARED: usize = 16;
 
 /// For which rows a term may fail, in the order in which terms are tested.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Risk {
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Risk {
     None,
     ZeroInJson,
     Any,
 }
 
 impl Risk {
-    fn of(term: &Expr) -> Risk {
+    pub(crate) fn of(term: &Expr) -> Risk {
         let reads_json = |part: &Expr| {
             let Expr::ScalarFunction(call) = part else {
                 return Ok(false);

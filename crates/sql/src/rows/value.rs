@@ -4,6 +4,7 @@ use super::plan::Output;
 use crate::direct::Scalar;
 use crate::direct::choice::plain_column;
 use crate::functions::comparison::Comparison;
+use crate::query::term_order::Risk;
 use std::ops::Range;
 use std::sync::Arc;
 use types::SqlType;
@@ -29,8 +30,8 @@ pub struct Value {
     pub is_implied: bool,
     /// It has a call that [acts](super::stages::acts), outside of its subqueries.
     pub acts: bool,
-    /// For some rows, as far as [`crate::query::term_order`] can tell.
-    pub may_fail: bool,
+    /// For which rows it may fail, as far as [`crate::query::term_order`] can tell.
+    pub risk: Risk,
 }
 
 /// Slots that are to be computed. None of the values reads another.
@@ -118,7 +119,7 @@ impl Value {
             is_hashable: false,
             is_counted: false,
             is_implied: false,
-            may_fail: true,
+            risk: Risk::Any,
         }
     }
 
@@ -128,7 +129,7 @@ impl Value {
             is_hashable: self.is_hashable,
             is_counted: self.is_counted,
             is_implied: self.is_implied,
-            may_fail: self.may_fail,
+            risk: self.risk,
             ..Value::new(scalar, subqueries)
         }
     }
@@ -146,10 +147,10 @@ impl Value {
         }
         let terms = crate::direct::implied::terms(&self.scalar, is_fixed);
         self.is_counted = !terms.is_empty();
-        let may_fail = self.may_fail;
+        let risk = self.risk;
         let implied = terms.into_iter().map(|it| Value {
             is_implied: true,
-            may_fail,
+            risk,
             ..Value::new(it, Vec::new())
         });
         implied.chain([self]).map(Arc::new).collect()
@@ -232,9 +233,12 @@ impl Value {
         self.has_known_subqueries(own) && self.scalar.only_compares(own)
     }
 
-    /// Whether it may fail for some rows of these slots.
-    pub fn may_fail_for(&self, own: &Range<Slot>) -> bool {
-        self.may_fail && !self.only_compares(own)
+    /// For which rows of these slots it may fail.
+    pub fn risk_for(&self, own: &Range<Slot>) -> Risk {
+        match self.risk == Risk::None || self.only_compares(own) {
+            true => Risk::None,
+            false => self.risk,
+        }
     }
 }
 

@@ -9,7 +9,8 @@ use crate::functions::comparison::Comparison;
 use crate::functions::{ScalarFunction, Volatility};
 use crate::query::in_order::{is_repeatable, reads_settings};
 use crate::query::routine_bodies::BodyCall;
-use crate::query::{FunctionUdf, failures, grouping, series};
+use crate::query::term_order::Risk;
+use crate::query::{FunctionUdf, grouping, series};
 use crate::rows::optimize::Demand;
 use crate::rows::planner::{Origin, Planned, Planner, Scope};
 use crate::rows::stages;
@@ -88,7 +89,7 @@ impl Planner<'_> {
         };
         Ok(Value {
             is_hashable,
-            may_fail: failures::has_failing_part(expr),
+            risk: Risk::of(expr),
             ..guarded(scalar, &parts.subqueries)
         })
     }

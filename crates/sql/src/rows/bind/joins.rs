@@ -176,7 +176,7 @@ impl Planner<'_> {
         // The sides of an equality keep their types.
         let value = |term| Value {
             is_hashable: condition.is_hashable,
-            may_fail: condition.may_fail,
+            risk: condition.risk,
             ..guarded(term, &condition.subqueries)
         };
         terms.into_iter().map(value).collect()

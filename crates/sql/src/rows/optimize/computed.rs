@@ -9,6 +9,7 @@
 use super::{Demand, evaluating, split};
 use crate::direct::Scalar;
 use crate::direct::access::conjuncts;
+use crate::query::term_order::Risk;
 use crate::rows::plan::{Node, Order, Step};
 use crate::rows::planner::Planner;
 use crate::rows::relation::{Kind, Relation};
@@ -114,15 +115,15 @@ fn inlined(
     let own = &relation.slots;
     let value_of = |slot: Slot| Some(&values.iter().find(|it| it.0 == slot)?.1);
     let read = || condition.reads.iter().filter_map(|slot| value_of(*slot));
-    let may_fail = condition.may_fail_for(own) || read().any(|it| it.may_fail);
+    let risk = read().fold(condition.risk_for(own), |all, it| all.max(it.risk));
     if !condition.has_known_subqueries(own)
         || read().any(|it| !it.subqueries.is_empty() || it.scalar.waits())
-        || may_fail && !keeps_guards()
+        || risk == Risk::Any && !keeps_guards()
     {
         return None;
     }
     let mut whole = condition.with_slots(|slot| Some(value_of(slot)?.scalar.clone()));
-    whole.may_fail = may_fail;
+    whole.risk = risk;
     if whole.work > condition.work + MAX_ADDED_WORK {
         return None;
     }

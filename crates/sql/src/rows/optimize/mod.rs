@@ -383,8 +383,8 @@ impl Planner<'_> {
 /// Conditions of several clauses and views in the order that [`crate::query::term_order`] gives the terms of one.
 fn safe_first(conditions: &[Arc<Value>]) -> Cow<'_, [Arc<Value>]> {
     let mut sorted = Cow::Borrowed(conditions);
-    if !conditions.is_sorted_by_key(|it| it.may_fail) {
-        sorted.to_mut().sort_by_key(|it| it.may_fail);
+    if !conditions.is_sorted_by_key(|it| it.risk) {
+        sorted.to_mut().sort_by_key(|it| it.risk);
     }
     sorted
 }

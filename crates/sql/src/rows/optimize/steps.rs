@@ -6,6 +6,7 @@ use super::{Demand, evaluating, split};
 use crate::catalog::locale::TextOrder;
 use crate::direct::scalar::Truth;
 use crate::direct::{Scalar, limits};
+use crate::query::term_order::Risk;
 use crate::rows::cost::{self, Estimate};
 use crate::rows::plan::{Aggregate, Limit, Node, Operator, Order, Step};
 use crate::rows::planner::Planner;
@@ -113,7 +114,9 @@ impl Planner<'_> {
         condition.reads_any(own)
             && read().all(|slot| is_key(step, *slot))
             && (condition.only_compares(own)
-                || !condition.may_fail && condition.subqueries.is_empty() && is_alike_in_group())
+                || condition.risk < Risk::Any
+                    && condition.subqueries.is_empty()
+                    && is_alike_in_group())
     }
 
     fn limited(

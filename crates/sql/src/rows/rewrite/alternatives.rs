@@ -5,6 +5,7 @@
 
 use crate::direct::Scalar;
 use crate::direct::access::conjuncts;
+use crate::query::term_order::Risk;
 use crate::rows::relation::{Join, Member};
 use crate::rows::value::{Conditions, Value, reads_any};
 use std::sync::Arc;
@@ -44,8 +45,9 @@ fn restrictions(condition: &Value, members: &[Member]) -> Conditions {
     let first = first.filter(|_| condition.is_counted);
     let open = ranges.filter(|own| first.is_none_or(|it| !reads_any(it, own)));
     let derived = open.filter_map(|own| {
-        let is_own =
-            |it: &&Scalar| reads_any(it, own) && (!condition.may_fail || it.only_compares(own));
+        let is_own = |it: &&Scalar| {
+            reads_any(it, own) && (condition.risk < Risk::Any || it.only_compares(own))
+        };
         let own_part = |alternative: &Scalar| {
             let mut terms = Vec::from_iter(conjuncts(alternative).iter().filter(is_own).cloned());
             match terms.len() {
