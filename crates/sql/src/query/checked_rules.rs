@@ -92,9 +92,10 @@ fn needless_columns(plan: LogicalPlan, rule: &dyn Fn(LogicalPlan) -> Rewritten) 
     rule(without_false_keys(plan)?)
 }
 
-/// The rule would move equal calls of a window function into a projection, where they cannot be computed.
+/// The rule would move equal calls of a window function into a projection, where they cannot be computed. And it gives its columns
+/// names that a user's may have.
 fn common_parts(plan: LogicalPlan, rule: &dyn Fn(LogicalPlan) -> Rewritten) -> Rewritten {
-    match has_step(&plan, repeats_window)? {
+    match has_step(&plan, |it| repeats_window(it) || has_name_of_part(it))? {
         true => Ok(Transformed::no(plan)),
         false => rule(plan),
     }
@@ -118,6 +119,15 @@ fn distinct_values(step: LogicalPlan, rule: &dyn Fn(LogicalPlan) -> Rewritten) -
         true => Ok(twice),
         false => Ok(Transformed::no(step)),
     }
+}
+
+/// Users' columns get their names from tables and from subqueries in FROM.
+fn has_name_of_part(step: &LogicalPlan) -> bool {
+    let mut columns = step.schema().fields().iter();
+    matches!(
+        step,
+        LogicalPlan::TableScan(_) | LogicalPlan::SubqueryAlias(_)
+    ) && columns.any(|it| it.name().starts_with("__common_expr_"))
 }
 
 fn repeats_window(mut step: &LogicalPlan) -> bool {

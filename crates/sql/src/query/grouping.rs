@@ -16,7 +16,9 @@ use crate::walk::Walk;
 use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
 use datafusion::functions_aggregate::count::count_udaf;
-use datafusion::logical_expr::{Expr, ExprSchemable, GroupingSet, LogicalPlan, LogicalPlanBuilder};
+use datafusion::logical_expr::{
+    Aggregate, Expr, ExprSchemable, GroupingSet, LogicalPlan, LogicalPlanBuilder,
+};
 use datafusion::scalar::ScalarValue;
 use sqlparser::ast;
 use std::sync::Arc;
@@ -305,7 +307,7 @@ impl Binder<'_> {
     }
 
     /// DataFusion loses the names of a grouping set's keys when parameters, subqueries or calls that wait are replaced in them. So
-    /// keys that have any become columns first, and so do those that share a name.
+    /// keys that have any become columns first, and so do those that share a name, or have that of DataFusion's own column.
     /// Returns the plan that has those, and each such key with its column.
     fn keys_as_columns(
         &mut self,
@@ -325,6 +327,7 @@ impl Binder<'_> {
                 || subquery_in(it).is_some()
                 || super::in_order::has_waiting_call(it)
                 || namesakes.contains(&it)
+                || (it.try_as_col()).is_some_and(|it| it.name == Aggregate::INTERNAL_GROUPING_ID)
         };
         for key in keys {
             let is_new = own.iter().all(|(known, _)| known != key);
