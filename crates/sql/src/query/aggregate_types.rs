@@ -74,7 +74,6 @@ pub(crate) const AGGREGATES: [&str; 39] = [
 
 /// DataFusion's aggregates that plans have, but for those that keep all rows. Its own list would bring the others into the program.
 const OF_DATAFUSION: &[fn() -> Arc<AggregateUDF>] = &[
-    df::average::avg_udaf,
     df::bit_and_or_xor::bit_and_udaf,
     df::bit_and_or_xor::bit_or_udaf,
     df::bit_and_or_xor::bit_xor_udaf,
@@ -131,13 +130,6 @@ pub(crate) fn resolve(name: &str, types: &[SqlType], distinct: bool) -> Result<R
         returns: ty.clone(),
         distinct_within: false,
     };
-    let float = |udaf, count: usize| Resolved {
-        udaf,
-        arguments: vec![T::Float8; count],
-        produces: T::Float8,
-        returns: T::Float8,
-        distinct_within: false,
-    };
     if let Some(own) = crate::functions::aggregates::resolve(name, types, distinct)? {
         return Ok(own.into());
     }
@@ -186,7 +178,6 @@ pub(crate) fn resolve(name: &str, types: &[SqlType], distinct: bool) -> Result<R
             },
             _ => return Err(missing()),
         },
-        ("avg", [T::Float4 | T::Float8]) => float(named(name)?, 1),
         ("min" | "max", [ty]) if !ty.is_orderable() => return Err(missing()),
         ("min" | "max", [ty]) if has_extremes(ty) => same(named(name)?, &text_if_unknown(ty)),
         ("bool_and" | "bool_or", [T::Bool]) => same(named(name)?, &T::Bool),
@@ -214,7 +205,10 @@ pub(crate) fn resolve(name: &str, types: &[SqlType], distinct: bool) -> Result<R
             if distinct {
                 return Err(Error::unsupported(format!("DISTINCT in {name}")));
             }
-            float(udaf, 2)
+            Resolved {
+                arguments: vec![T::Float8; 2],
+                ..same(udaf, &T::Float8)
+            }
         }
         _ if matches!(
             name,

@@ -125,9 +125,12 @@ pub fn resolve(name: &str, arguments: &[SqlType], distinct: bool) -> Result<Opti
             distinct: false,
         }));
     }
-    if let ("sum", [T::Float8], false) = (name, arguments, distinct) {
+    if let ("sum", [T::Float8], false) | ("avg", [T::Float4 | T::Float8], false) =
+        (name, arguments, distinct)
+    {
+        let own = float_sum::FloatSum::new(name == "avg");
         return Ok(Some(OwnAggregate {
-            udaf: Arc::new(AggregateUDF::new_from_impl(float_sum::FloatSum::default())),
+            udaf: Arc::new(AggregateUDF::new_from_impl(own)),
             arguments: vec![T::Float8],
             returns: T::Float8,
             distinct: false,
@@ -195,7 +198,7 @@ pub fn resolve(name: &str, arguments: &[SqlType], distinct: bool) -> Result<Opti
             "sum" | "avg" | "stddev" | "stddev_samp" | "stddev_pop" | "variance" | "var_samp"
             | "var_pop",
             [ty],
-        ) if distinct => match fold_of(name, ty) {
+        ) if distinct => match fold_of(name, ty).or_else(|| fold_of_floats(name, ty)) {
             Some((kind, returns)) => (Kind::Sum(kind), vec![returns.clone()], returns),
             None => return Ok(None),
         },
@@ -280,25 +283,25 @@ pub fn over_window(name: &str, arguments: &[SqlType]) -> Option<OwnAggregate> {
     let [argument] = arguments else {
         return None;
     };
-    let single = *argument == SqlType::Float4;
-    let (result, returns) = match name {
-        _ if !argument.is_float() => return None,
-        "sum" => (FloatResult::Sum { single }, argument.clone()),
-        "avg" => (FloatResult::Mean, SqlType::Float8),
-        _ => return None,
-    };
-    let folded = Folded::new(
-        name,
-        FoldKind::Floats(result),
-        argument.clone(),
-        returns.clone(),
-    );
+    let (kind, returns) = fold_of_floats(name, argument)?;
+    let folded = Folded::new(name, kind, argument.clone(), returns.clone());
     Some(OwnAggregate {
         udaf: Arc::new(AggregateUDF::new_from_impl(folded)),
         arguments: vec![argument.clone()],
         returns,
         distinct: false,
     })
+}
+
+/// [`fold_of`] for the sums and means that have a faster way where they are plain.
+fn fold_of_floats(name: &str, ty: &SqlType) -> Option<(FoldKind, SqlType)> {
+    let single = *ty == SqlType::Float4;
+    match name {
+        _ if !ty.is_float() => None,
+        "sum" => Some((FoldKind::Floats(FloatResult::Sum { single }), ty.clone())),
+        "avg" => Some((FoldKind::Floats(FloatResult::Mean), SqlType::Float8)),
+        _ => None,
+    }
 }
 
 /// Types whose equal values may differ in their Arrow form.
