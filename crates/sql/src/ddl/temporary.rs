@@ -145,6 +145,10 @@ pub(super) fn check_reference(d: &DdlContext<'_>, from: &Table, to: &Table) -> R
 /// Does what these tables say ON COMMIT.
 pub async fn before_commit(d: &mut DdlContext<'_>, tables: &[Arc<Table>]) -> Result<()> {
     for table in tables {
+        // It has gone with its parent.
+        if d.catalog.table(table.oid).is_none() {
+            continue;
+        }
         // A dropped table's rows go too: they need not be stored first and cleaned up later.
         rows::delete_all(d, table).await?;
         if table.on_commit == Some(OnCommit::Drop) {

@@ -52,9 +52,7 @@ pub(in crate::ddl) async fn attach_named(
             "circular inheritance not allowed",
         ));
     }
-    if d.catalog.is_temporary_schema(table.schema) {
-        return Err(super::temporary());
-    }
+    super::must_live_alike(d, "attach", parent, &table)?;
     if parent.partitioning.is_some() {
         must_fit(parent, &table)?;
     }

@@ -306,7 +306,7 @@ async fn copy(
     let names = |positions: &[usize]| {
         Vec::from_iter(positions.iter().map(|at| parent.columns[*at].name.clone()))
     };
-    let mut oid = d.ids.object_id().await?;
+    let mut oid = d.object_id_in(table.schema).await?;
     let added = match part {
         Inheritable::PrimaryKey(key) => {
             let added = constraints::add_primary_key(
@@ -396,7 +396,7 @@ async fn copy_index(
     }
     copy.name = match original.constraint_oid {
         Some(_) if copy.exclusion().is_some_and(|it| !it.is_key) => {
-            copy.constraint_oid = Some(d.ids.object_id().await?);
+            copy.constraint_oid = Some(d.object_id_in(table.schema).await?);
             let keys = index::key_names(table, &copy.as_written().columns, &copy.include);
             choose_relation_name(
                 d,
@@ -412,7 +412,7 @@ async fn copy_index(
                 table,
                 &Vec::from_iter(names.into_iter().map(String::from)),
             )?;
-            copy.constraint_oid = Some(d.ids.object_id().await?);
+            copy.constraint_oid = Some(d.object_id_in(table.schema).await?);
             choose_relation_name(
                 d,
                 table.schema,
@@ -423,7 +423,7 @@ async fn copy_index(
             )
         }
         Some(_) => {
-            copy.constraint_oid = Some(d.ids.object_id().await?);
+            copy.constraint_oid = Some(d.object_id_in(table.schema).await?);
             choose_relation_name(
                 d,
                 table.schema,

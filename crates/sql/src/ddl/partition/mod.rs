@@ -41,9 +41,6 @@ pub(super) async fn create(
     by: Option<&PartitionBy>,
     of: Option<&(ast::ObjectName, PartitionBound)>,
 ) -> Result<()> {
-    if create.temporary {
-        return Err(temporary());
-    }
     if create.inherits.is_some() {
         return Err(invalid(
             "cannot create partitioned table as inheritance child",
@@ -66,8 +63,8 @@ pub(super) async fn create(
         return Ok(());
     };
     let mut table = d.lock_table(oid).await?;
-    if d.catalog.is_temporary_schema(table.schema) {
-        return Err(temporary());
+    if let Some(parent) = &parent {
+        must_live_alike(d, "create", parent, &table)?;
     }
     if let Some(by) = by {
         if table.unlogged {
@@ -86,8 +83,20 @@ pub(super) async fn create(
     }
 }
 
-fn temporary() -> Error {
-    Error::unsupported("a temporary table that is partitioned or a partition")
+/// 42809 unless both tables are temporary or neither is.
+fn must_live_alike(d: &DdlContext<'_>, verb: &str, parent: &Table, table: &Table) -> Result<()> {
+    let [own, other] = [table, parent].map(|it| match d.catalog.is_temporary_schema(it.schema) {
+        true => "temporary",
+        false => "permanent",
+    });
+    if own == other {
+        return Ok(());
+    }
+    let name = &parent.name;
+    Err(Error::new(
+        SqlState::WRONG_OBJECT_TYPE,
+        format!("cannot {verb} a {own} relation as partition of {other} relation \"{name}\""),
+    ))
 }
 
 fn invalid(message: impl Into<String>) -> Error {
