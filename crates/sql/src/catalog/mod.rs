@@ -41,6 +41,7 @@ pub mod temporary_ids;
 pub mod xmin;
 
 use crate::access::roles;
+use crate::ddl::{is_built_in_schema, schema_missing};
 use descriptor::*;
 use id_map::IdMap;
 use imbl::OrdMap;
@@ -331,6 +332,14 @@ impl Catalog {
         self.look_up(Key::name(database, name))
             .filter_map(|it| self.schema(it))
             .find(|it| it.name == name)
+    }
+
+    /// 3F000 if there is no such schema. Those that are built in and the temporary one have no need of a descriptor.
+    pub fn check_schema(&self, database: ObjectId, name: &str) -> Result<()> {
+        let is_known = is_built_in_schema(name)
+            || name == temporary::ALIAS
+            || self.schema_by_name(database, name).is_some();
+        is_known.then_some(()).ok_or_else(|| schema_missing(name))
     }
 
     pub fn schemas(&self, database: ObjectId) -> impl Iterator<Item = &Arc<Schema>> {

@@ -640,11 +640,11 @@ impl DdlContext<'_> {
     }
 }
 
-pub(super) fn is_built_in_schema(name: &str) -> bool {
+pub(crate) fn is_built_in_schema(name: &str) -> bool {
     matches!(name, "pg_catalog" | "information_schema" | "phantom")
 }
 
-pub(super) fn schema_missing(name: &str) -> Error {
+pub(crate) fn schema_missing(name: &str) -> Error {
     Error::new(
         SqlState::INVALID_SCHEMA_NAME,
         format!("schema \"{name}\" does not exist"),

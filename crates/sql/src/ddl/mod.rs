@@ -113,6 +113,7 @@ pub(crate) use beside_writers::treats_rows_alike;
 pub(crate) use constraints::has_subquery;
 pub use constraints::{columns_in_order, columns_used, parse_expression};
 pub use context::DdlContext;
+pub(crate) use context::{is_built_in_schema, schema_missing};
 pub(crate) use index::columns_needed;
 pub use index::{Rebuild, rebuild_indexes};
 pub use lock_order::LockOrder;

@@ -76,6 +76,10 @@ impl Binder<'_> {
             routines.extend(self.visible_routines(written, within, name)?);
         }
         if routines.is_empty() {
+            // A name with an object id does not go by its schema.
+            if let (Some(schema), None) = (within, super::type_names::kept_parts(name)) {
+                catalog.check_schema(planner.database, schema)?;
+            }
             return Ok(None);
         }
         self.expect_rows(&routines, list)?;

@@ -35,7 +35,7 @@ pub fn built_in(text: &str) -> Result<SqlType> {
     })
 }
 
-/// The SQL type that a statement names; 42704 if there is none.
+/// The SQL type that a statement names; 42704 if there is none, 3F000 if not even its schema.
 pub fn in_catalog(
     data_type: &ast::DataType,
     catalog: &Catalog,
@@ -51,7 +51,8 @@ pub fn in_catalog(
         let find = |name: &str| catalog.resolve_sql_type(database, search_path, schema, name);
         let found = find(name);
         if found.is_none() {
-            refusal.set(unsupported_type(name, &find));
+            let no_schema = schema.and_then(|it| catalog.check_schema(database, it).err());
+            refusal.set(no_schema.or_else(|| unsupported_type(name, &find)));
         }
         found
     });
@@ -248,8 +249,14 @@ pub fn oid_from_text(text: &str, catalog: &Catalog, settings: &ExprSettings) -> 
     let Ok((schema, name)) = split_qualified(name) else {
         return Err(missing);
     };
+    let Some(database) = catalog
+        .database_by_name(&settings.database)
+        .map(|it| it.oid)
+    else {
+        return Err(missing);
+    };
+    (schema.iter()).try_for_each(|it| catalog.check_schema(database, it))?;
     let find = |name: &str| {
-        let database = catalog.database_by_name(&settings.database)?.oid;
         let found = catalog.resolve_type(database, &settings.search_path, schema.as_deref(), name);
         let of_catalog = || row_type_of_catalog(schema.as_deref(), name);
         (found.map(|it| it.type_oids()))

@@ -40,7 +40,12 @@ pub(super) fn lookups(to: &mut Register<'_>) {
         let (path, name) = (search_path(ctx), syntax::data_type(text_at(args, 0)?)?);
         match crate::query::type_names::in_catalog(&name, &ctx.catalog, database(ctx), &path) {
             Ok(found) => Ok(Datum::Int4(found.typmod())),
-            Err(error) if error.state == types::SqlState::UNDEFINED_OBJECT => Ok(Datum::Null),
+            Err(error)
+                if [SqlState::UNDEFINED_OBJECT, SqlState::INVALID_SCHEMA_NAME]
+                    .contains(&error.state) =>
+            {
+                Ok(Datum::Null)
+            }
             Err(error) => Err(error),
         }
     });
