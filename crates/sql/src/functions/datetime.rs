@@ -355,6 +355,10 @@ fn intervals(registry: &mut Registry) {
     d.strict("justify_hours(interval) interval", |_, args| {
         interval(args, 0)?.justify_hours().map(Datum::Interval)
     });
+    d.strict("interval length(interval) numeric", |_, args| {
+        let micros = interval(args, 0)?.comparable_micros();
+        Ok(Datum::Numeric(Numeric::from_bigint(micros.into(), 0)))
+    });
     d.strict("justify_days(interval) interval", |_, args| {
         interval(args, 0)?.justify_days().map(Datum::Interval)
     });

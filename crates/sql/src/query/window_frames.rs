@@ -4,14 +4,19 @@
 //! a stand-in and planned again for each execution ([`crate::routines::PlannedCalls::needs_values`]).
 
 use super::binder::Binder;
+use super::coerce::numeric_of;
 use super::expressions::Site;
 use crate::direct::{Input, Scalar};
 use crate::functions::Volatility;
 use datafusion::common::DFSchema;
+use datafusion::logical_expr::expr::Sort;
 use datafusion::logical_expr::{Expr, WindowFrame, WindowFrameBound, WindowFrameUnits};
 use datafusion::scalar::ScalarValue;
 use sqlparser::ast;
 use types::{Datum, Error, Interval, Result, SqlState, SqlType};
+
+/// Enough for the microseconds of two intervals.
+const LENGTH_DIGITS: i32 = 24;
 
 /// The value of an offset.
 enum Distance {
@@ -21,10 +26,12 @@ enum Distance {
 }
 
 impl Binder<'_> {
+    /// `sorts`: the keys of `order_by`. An interval that offsets measure becomes its length, in microseconds as those do.
     pub(super) fn frame(
         &mut self,
         frame: &ast::WindowFrame,
         order_by: &[ast::OrderByExpr],
+        sorts: &mut [Sort],
         site: &Site<'_>,
     ) -> Result<WindowFrame> {
         let (units, measured) = match frame.units {
@@ -32,10 +39,36 @@ impl Binder<'_> {
             ast::WindowFrameUnits::Range => (WindowFrameUnits::Range, order_by.first()),
             ast::WindowFrameUnits::Groups => (WindowFrameUnits::Groups, None),
         };
+        let has_offset = [Some(&frame.start_bound), frame.end_bound.as_ref()]
+            .iter()
+            .any(|it| {
+                use ast::WindowFrameBound::{Following, Preceding};
+                matches!(it, Some(Preceding(Some(_)) | Following(Some(_))))
+            });
+        let key = measured.filter(|_| has_offset);
+        let key = key.map(|it| self.apart(|binder| binder.settled_expr(&it.expr, site)));
+        let key = key.transpose()?;
+        let measured = key.as_ref().map(|it| it.ty.clone());
+        let is_by_length = matches!(measured, Some(SqlType::Interval(_)));
+        if let Some(key) = key.filter(|_| is_by_length) {
+            let length =
+                self.internal_call("interval length", vec![key], SqlType::Numeric(None))?;
+            sorts[0].expr = self
+                .coerce(length, &numeric_of(LENGTH_DIGITS, 0), true)?
+                .expr;
+        }
         let mut bound = |bound: &ast::WindowFrameBound| -> Result<WindowFrameBound> {
             let mut offset = |expr: &Option<Box<ast::Expr>>| {
-                let distance = expr.as_ref().map(|it| self.distance(it, measured, site));
-                offset_value(distance.transpose()?, units)
+                let distance = expr
+                    .as_ref()
+                    .map(|it| self.distance(it, measured.as_ref(), site));
+                let distance = distance.transpose()?.map(|distance| match distance {
+                    Distance::Interval(it) if is_by_length => {
+                        Distance::Number(it.comparable_micros().to_string())
+                    }
+                    other => other,
+                });
+                offset_value(distance, units)
             };
             Ok(match bound {
                 ast::WindowFrameBound::CurrentRow => WindowFrameBound::CurrentRow,
@@ -50,11 +83,11 @@ impl Binder<'_> {
         Ok(WindowFrame::new_bounds(units, start, end))
     }
 
-    /// `measured`: the key in whose values a RANGE counts.
+    /// `measured`: the type of the key in whose values a RANGE counts.
     fn distance(
         &mut self,
         offset: &ast::Expr,
-        measured: Option<&ast::OrderByExpr>,
+        measured: Option<&SqlType>,
         site: &Site<'_>,
     ) -> Result<Distance> {
         // The parser takes any string here for an interval.
@@ -62,14 +95,8 @@ impl Binder<'_> {
             ast::Expr::Interval(it) if it.leading_field.is_none() => &*it.value,
             other => other,
         };
-        let key = match measured {
-            Some(key) => {
-                self.apart(|binder| binder.settled_expr(&key.expr, site))?
-                    .ty
-            }
-            None => SqlType::Int8,
-        };
-        if matches!(key, SqlType::Interval(_) | SqlType::Packed(_)) {
+        let key = measured.cloned().unwrap_or(SqlType::Int8);
+        if matches!(key, SqlType::Packed(_)) {
             let key = key.bare_name();
             return Err(Error::unsupported(format!(
                 "RANGE with an offset over type {key}"
@@ -155,7 +182,7 @@ impl Binder<'_> {
 fn measures(offset: &SqlType, key: &SqlType) -> bool {
     use SqlType as T;
     match key {
-        T::Date | T::Time(_) | T::Timestamp(_) | T::TimestampTz(_) => {
+        T::Date | T::Time(_) | T::Timestamp(_) | T::TimestampTz(_) | T::Interval(_) => {
             matches!(offset, T::Interval(_))
         }
         _ if key.is_integer() => offset.is_integer(),

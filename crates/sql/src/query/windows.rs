@@ -241,7 +241,7 @@ impl Binder<'_> {
         }
         let mut order_by = self.sort_list(&spec.order_by, &inner)?;
         let frame = match &spec.window_frame {
-            Some(frame) => self.frame(frame, &spec.order_by, &inner)?,
+            Some(frame) => self.frame(frame, &spec.order_by, &mut order_by, &inner)?,
             None => WindowFrame::new((!order_by.is_empty()).then_some(false)),
         };
         frame
