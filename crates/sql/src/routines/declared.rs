@@ -123,6 +123,14 @@ impl Catalog {
     ) -> Option<DomainUse> {
         match declared {
             Declared::SameAs(variable) => earlier[*variable],
+            Declared::ArrayOf(element) => {
+                let used = self.variable_domain(database, path, element, earlier)?;
+                let is_over_array = self.any_type(used.oid)?.sql_type.is_array();
+                (!is_over_array).then_some(DomainUse {
+                    array: true,
+                    ..used
+                })
+            }
             Declared::Column(name) => {
                 let [schema @ .., relation, column] = name.as_slice() else {
                     return None;
