@@ -16,7 +16,7 @@ use crate::context::{ExprSettings, StatementContext};
 use crate::direct::copy;
 use crate::pg_catalog::VirtualTable;
 use crate::rows::{HashIndex, hash_of};
-use crate::statistics::views::with_row_counts;
+use crate::statistics::views::{COUNTED_COLUMNS, with_row_counts};
 use datafusion::arrow::record_batch::RecordBatch;
 use parking_lot::Mutex;
 use rustc_hash::FxHashSet;
@@ -55,7 +55,6 @@ const MAX_ENTRIES: usize = 4;
 
 /// `pg_class` has the row counts of statistics, which other nodes may change.
 const WITH_ROW_COUNTS: &str = "pg_class";
-const ROW_COUNT: &str = "reltuples";
 
 /// So many rows may be made singly however few all were: an empty database does not stay so.
 const MIN_MADE_SINGLY: usize = 1000;
@@ -164,7 +163,11 @@ impl CatalogRows {
     ) -> types::Result<Option<Vec<Row>>> {
         if self.made_singly.load(Relaxed) + values.len()
             > self.batch.num_rows().max(MIN_MADE_SINGLY)
-            || read.any(|column| self.table.columns[column].0 == ROW_COUNT)
+            || read.any(|column| {
+                COUNTED_COLUMNS
+                    .iter()
+                    .any(|it| self.table.columns[column].0 == *it)
+            })
         {
             return Ok(None);
         }

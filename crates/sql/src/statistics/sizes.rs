@@ -16,6 +16,8 @@ use std::time::Duration;
 use txn::kv::{ReadScope, ScanPage, Span};
 use types::{Result, key};
 
+/// The setting `block_size`. Programs estimate rows from the blocks of a table, so its size is a multiple of this.
+pub(crate) const BLOCK_BYTES: u64 = 8192;
 /// Of keys and values: some milliseconds of reading.
 const COUNTED_BYTES: u64 = 4 << 20;
 /// Read in one step. A page is also the sample of one end.

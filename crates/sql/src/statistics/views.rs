@@ -1,5 +1,6 @@
-//! Stored statistics in `pg_stats` and `pg_class.reltuples`.
+//! Stored statistics in `pg_stats` and `pg_class`.
 
+use super::sizes::BLOCK_BYTES;
 use super::store;
 use crate::access::Privileges;
 use crate::arrow_bridge::datum_at;
@@ -9,14 +10,16 @@ use crate::pg_catalog::VirtualTable;
 use crate::pg_catalog::definitions::RowBuilder;
 use crate::pg_catalog::relations::database;
 use crate::pg_catalog::value::{array, int4, optional_text, text};
-use datafusion::arrow::array::{Float32Array, RecordBatch};
+use datafusion::arrow::array::{Float32Array, Int32Array, RecordBatch};
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 use types::{Datum, FormatContext, Result, Row, SqlType};
 
 /// From this share of the rows on, distinct values are shown as the negative share.
 const GROWING_SHARE: f64 = 0.1;
-const NOT_COUNTED: f32 = -1.0;
+/// The columns of `pg_class` that [`with_row_counts`] fills in.
+pub const COUNTED_COLUMNS: [&str; 2] = ["reltuples", "relpages"];
+const NOT_COUNTED: (f32, i32) = (-1.0, 0);
 
 /// `None` for other tables than `pg_stats`.
 pub async fn rows_of(table: &VirtualTable, ctx: &StatementContext) -> Option<Result<Vec<Row>>> {
@@ -26,26 +29,29 @@ pub async fn rows_of(table: &VirtualTable, ctx: &StatementContext) -> Option<Res
     }
 }
 
-/// All columns of `pg_class`, with `reltuples` filled in.
+/// All columns of `pg_class`, with the rows and pages that the last analyses have seen.
 pub async fn with_row_counts(classes: &RecordBatch, ctx: &StatementContext) -> Result<RecordBatch> {
     let counts = store::all_analysed(&ctx.view.shards).await?;
     let mut by_id = FxHashMap::default();
     for table in ctx.catalog.tables(database(ctx)) {
-        let count = counts.get(&table.data_id).map(|it| it.rows as f32);
+        let count = counts.get(&table.data_id).map(|it| {
+            let pages = it.row_bytes.unwrap_or(0).div_ceil(BLOCK_BYTES);
+            (it.rows as f32, i32::try_from(pages).unwrap_or(i32::MAX))
+        });
         by_id.extend(count.map(|it| (table.oid, it)));
-        by_id.extend(table_index_names(table).map(|(_, index)| (index, count.unwrap_or(0.0))));
+        let of_index = (count.unwrap_or_default().0, 0);
+        by_id.extend(table_index_names(table).map(|(_, index)| (index, of_index)));
     }
-    let shown =
-        (0..classes.num_rows()).map(
-            |row| match datum_at(classes.column(0), row, &SqlType::Oid) {
-                Ok(Datum::Oid(id)) => by_id.get(&id).copied().unwrap_or(NOT_COUNTED),
-                _ => NOT_COUNTED,
-            },
-        );
+    let shown = |row| match datum_at(classes.column(0), row, &SqlType::Oid) {
+        Ok(Datum::Oid(id)) => by_id.get(&id).copied().unwrap_or(NOT_COUNTED),
+        _ => NOT_COUNTED,
+    };
+    let (rows, pages): (Vec<f32>, Vec<i32>) = (0..classes.num_rows()).map(shown).unzip();
     let (schema, mut columns) = (classes.schema(), classes.columns().to_vec());
-    let column = schema.index_of("reltuples").expect("pg_class has it");
-    columns[column] = Arc::new(Float32Array::from_iter_values(shown));
-    Ok(RecordBatch::try_new(schema, columns).expect("the column has its type and length"))
+    let places = COUNTED_COLUMNS.map(|it| schema.index_of(it).expect("pg_class has it"));
+    columns[places[0]] = Arc::new(Float32Array::from(rows));
+    columns[places[1]] = Arc::new(Int32Array::from(pages));
+    Ok(RecordBatch::try_new(schema, columns).expect("the columns have their types and length"))
 }
 
 /// It shows values, so only of columns that the role may read in all rows.

@@ -1,12 +1,12 @@
 //! Sizes in bytes.
 //!
-//! A table's size is that of its rows, and its primary key's that of the keys they stand under. Nothing is said of history, logs
+//! A table's size is that of its rows in whole blocks, and its primary key's that of the keys they stand under. Nothing is said of history, logs
 //! and copies. What the system itself keeps has no size. `statistics::sizes` finds them out.
 
 use super::*;
 use crate::access::Privileges;
 use crate::access::roles::READ_ALL_STATS;
-use crate::statistics::sizes::{size, view_of};
+use crate::statistics::sizes::{BLOCK_BYTES, size, view_of};
 use crate::table_codec::{Access, TableCodec};
 use crate::waiting::Call;
 use std::sync::Arc;
@@ -81,7 +81,11 @@ fn count(ctx: &StatementContext, name: &str, call: Call, parts: Vec<Part>) -> Re
             let codec = TableCodec::new(part.table)?;
             let size = size(&codec, part.access, &view, &session).await?;
             bytes += u64::from(part.keys) * size.key_bytes;
-            bytes += u64::from(part.values) * size.value_bytes;
+            bytes += match (part.values, part.access) {
+                (false, _) => 0,
+                (true, Access::Primary) => size.value_bytes.next_multiple_of(BLOCK_BYTES),
+                (true, _) => size.value_bytes,
+            };
         }
         Ok(bytes as i64)
     };
