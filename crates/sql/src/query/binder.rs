@@ -30,7 +30,7 @@ pub(super) const LONE_CLAUSE: &str = "this expression";
 
 /// Nesting of expressions and queries that analysis follows, in levels. Analysis of one level takes
 /// a few kilobytes of stack, and worker threads have two megabytes.
-const MAX_NESTING: usize = 160;
+pub(super) const MAX_NESTING: usize = 160;
 /// With less stack left, the next level gets a new one. Without optimisation a level takes some 40 KiB.
 const STACK_NEEDED_BYTES: usize = 512 << 10;
 /// The highest parameter number, as in the wire protocol.
@@ -127,7 +127,7 @@ pub(crate) struct Binder<'p> {
     pub(super) bodies: super::routine_bodies::Bodies,
     /// How many BETWEENs have been met, which tells whether one lies within another.
     pub(super) betweens: usize,
-    depth: usize,
+    pub depth: usize,
 }
 
 pub(crate) struct Parts {
@@ -146,6 +146,14 @@ pub(crate) struct Parts {
     pub calls_itself: bool,
     pub locking: Vec<Locking>,
     pub acts: Option<&'static Action>,
+}
+
+pub(super) fn too_deep() -> Error {
+    Error::new(
+        SqlState::STATEMENT_TOO_COMPLEX,
+        "stack depth limit exceeded",
+    )
+    .hint("Expressions and subqueries are nested too deeply.")
 }
 
 impl<'p> Binder<'p> {
@@ -239,11 +247,7 @@ impl<'p> Binder<'p> {
     pub fn deeper<T>(&mut self, step: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         crate::cancel::check()?;
         if self.depth >= MAX_NESTING {
-            return Err(Error::new(
-                SqlState::STATEMENT_TOO_COMPLEX,
-                "stack depth limit exceeded",
-            )
-            .hint("Expressions and subqueries are nested too deeply."));
+            return Err(too_deep());
         }
         self.depth += 1;
         let result =

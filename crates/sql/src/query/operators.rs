@@ -42,6 +42,11 @@ impl<'p> Binder<'p> {
         {
             return self.overlaps(left, right, site);
         }
+        if super::concatenation::is_long_chain(left, op, right)
+            && self.lesser.iter().all(|it| it.name != "||")
+        {
+            return self.long_chain(left, right, site);
+        }
         let written = (Some(left), op, right);
         let (left, right) = (self.expr(left, site)?, self.expr(right, site)?);
         if let Some(found) = self.written_operator(written, &[&left.ty, &right.ty])? {

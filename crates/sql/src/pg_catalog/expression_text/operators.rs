@@ -118,6 +118,8 @@ impl Writer<'_> {
         right: &Expr,
     ) -> Option<Part> {
         let kind = match operator {
+            // With all its parentheses it could not be read again.
+            _ if crate::query::concatenation::is_long_chain(left, operator, right) => return None,
             BinaryOperator::And => Kind::And,
             BinaryOperator::Or => Kind::Or,
             BinaryOperator::PGCustomBinaryOperator(parts) if parts.len() == 1 => {
