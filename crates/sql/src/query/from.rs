@@ -4,6 +4,7 @@ use super::binder::Binder;
 use super::errors::from_datafusion;
 use super::expressions::Site;
 use super::from_order;
+use super::in_order::acts_on_pairs;
 
 use super::names::{fold, object_name};
 use super::permission::Mark;
@@ -267,6 +268,17 @@ impl Binder<'_> {
                 .and_then(|b| b.build())
                 .map_err(from_datafusion)?;
             return Ok((plan, names));
+        }
+        let sides = [&left_plan, &right.plan];
+        if matches!(kind, JoinType::Left | JoinType::Right)
+            && conditions.iter().any(|it| acts_on_pairs(it, sides))
+        {
+            let condition = super::expressions::balanced(conditions, Operator::And);
+            let plan = match kind {
+                JoinType::Left => super::nested::rows_that_meet(left_plan, right.plan, condition),
+                _ => super::nested::rows_that_meet(right.plan, left_plan, condition),
+            };
+            return Ok((plan.map_err(from_datafusion)?, names));
         }
         let builder = LogicalPlanBuilder::from(left_plan);
         let plan = if conditions.is_empty() && kind == JoinType::Inner {
