@@ -9,7 +9,7 @@ use super::scope::{Scope, Typed};
 use crate::catalog::descriptor::PG_CATALOG_OID;
 use crate::catalog::polymorphic::{Polymorphic, Shape, kind_of};
 use crate::catalog::routines::{Parameter, Routine, pseudo};
-use crate::functions::extensions::tablefunc;
+use crate::functions::extensions;
 use crate::functions::{ArgType, ScalarFunction, Volatility, signature};
 use crate::routines::Callee;
 use sqlparser::ast;
@@ -66,12 +66,12 @@ impl Binder<'_> {
             routines.extend(crate::replicated::routines::named(name).cloned());
         }
         let path = &planner.settings.search_path;
-        if name.starts_with(tablefunc::CROSSTAB)
-            && super::extension_calls::find(catalog, planner.database, path, written)
-                .is_some_and(|it| it.name == tablefunc::CROSSTAB)
-        {
-            routines.extend(tablefunc::ROUTINES.iter().cloned());
-        }
+        let is_installed = |routine: &&Arc<Routine>| {
+            name.starts_with(&routine.name)
+                && super::extension_calls::find(catalog, planner.database, path, written)
+                    .is_some_and(|it| it.name == routine.name)
+        };
+        routines.extend(extensions::routines().filter(is_installed).cloned());
         if catalog.has_routines() {
             routines.extend(self.visible_routines(written, within, name)?);
         }
@@ -185,7 +185,7 @@ impl Binder<'_> {
         let is_built_in = routine.language == crate::catalog::routines::Language::Internal
             && !routine.is_member()
             || routine.schema == PG_CATALOG_OID
-            || tablefunc::has(routine);
+            || extensions::routines().any(|it| it.oid == routine.oid);
         note((!is_built_in).then_some(routine.oid));
         Ok(Some(Resolved {
             callee: Callee {

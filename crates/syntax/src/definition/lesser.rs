@@ -38,8 +38,7 @@ pub enum LesserAction {
     CreateCast {
         source: DataType,
         target: DataType,
-        /// `None`: WITH INOUT.
-        function: Option<RoutineName>,
+        method: CastMethod,
         context: CastContext,
     },
     CreateStatistics {
@@ -76,6 +75,16 @@ pub enum LesserName {
     /// With the types of its operands.
     Operator(ObjectName, Option<DataType>, DataType),
     Cast(DataType, DataType),
+}
+
+/// How a cast converts.
+#[derive(Clone, Debug, PartialEq)]
+pub enum CastMethod {
+    Function(RoutineName),
+    /// WITH INOUT.
+    Text,
+    /// WITHOUT FUNCTION.
+    Relabelling,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -345,15 +354,14 @@ impl Parser<'_> {
 
     fn create_cast(&mut self) -> Result<LesserAction> {
         let (source, target) = self.cast_types()?;
-        if self.eat_all(&[K::Without, K::Function]) {
-            return Err(Error::unsupported("CREATE CAST … WITHOUT FUNCTION"));
-        }
-        self.expect(K::With)?;
-        let mut function = None;
-        if !self.eat(K::Inout) {
-            self.expect(K::Function)?;
-            function = Some(self.routine_name(Some(RoutineKind::Function))?);
-        }
+        let method = if self.eat_all(&[K::Without, K::Function]) {
+            CastMethod::Relabelling
+        } else if self.eat_all(&[K::With, K::Inout]) {
+            CastMethod::Text
+        } else {
+            self.expect_all(&[K::With, K::Function])?;
+            CastMethod::Function(self.routine_name(Some(RoutineKind::Function))?)
+        };
         let context = if self.eat_all(&[K::As, K::Implicit]) {
             CastContext::Implicit
         } else if self.eat_all(&[K::As, K::Assignment]) {
@@ -364,7 +372,7 @@ impl Parser<'_> {
         Ok(LesserAction::CreateCast {
             source,
             target,
-            function,
+            method,
             context,
         })
     }

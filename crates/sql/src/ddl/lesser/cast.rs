@@ -10,6 +10,7 @@ use crate::ddl::DdlContext;
 use crate::ddl::routine::kept_calls::texts_with_cast;
 use sqlparser::ast::DataType;
 use syntax::RoutineName;
+use syntax::lesser::CastMethod;
 use txn::kv::LockMode;
 use types::packed::{citext::CITEXT, inet, xml::XML};
 use types::routine::RoutineKind;
@@ -18,7 +19,7 @@ use types::{CastContext, Error, Result, SqlState, SqlType};
 pub(super) async fn create(
     d: &mut DdlContext<'_>,
     [source, target]: [&DataType; 2],
-    function: Option<&RoutineName>,
+    method: &CastMethod,
     context: CastContext,
 ) -> Result<()> {
     let mut cast = Cast {
@@ -44,7 +45,7 @@ pub(super) async fn create(
         let message = format!("cast will be ignored because the {side} data type is a domain");
         d.warning(SqlState::WRONG_OBJECT_TYPE, message);
     }
-    if let Some(name) = function {
+    if let CastMethod::Function(name) = method {
         let routine = d
             .require_routine(name)
             .map_err(|error| built_in_or(d, name, error))?;
@@ -58,6 +59,9 @@ pub(super) async fn create(
     }
     if domain.is_none() && is_built_in(&from, &to) {
         return Err(exists(d, &cast));
+    }
+    if *method == CastMethod::Relabelling {
+        through_text(d, [&from, &to])?;
     }
     let (oid, has_function) = (d.ids.object_id().await?, cast.function.is_some());
     let own = Lesser {
@@ -76,6 +80,21 @@ pub(super) async fn create(
         )
         .hint("Create the cast before the views, indexes and constraints that convert between its types."));
     }
+    Ok(())
+}
+
+/// WITHOUT FUNCTION. Programs whose drivers send JSON as strings make such casts, and mean the value with the same text.
+fn through_text(d: &mut DdlContext<'_>, sides: [&SqlType; 2]) -> Result<()> {
+    if !d.is_superuser() {
+        let message = "must be superuser to create a cast WITHOUT FUNCTION";
+        return Err(crate::access::denied(message.to_string()));
+    }
+    let is_text = |it: &SqlType| it.is_string() || matches!(it, SqlType::Json | SqlType::Jsonb);
+    if !sides.into_iter().all(is_text) {
+        let what = "a cast WITHOUT FUNCTION of other types than strings and JSON";
+        return Err(Error::unsupported(what));
+    }
+    d.notice("the cast is kept as one WITH INOUT");
     Ok(())
 }
 

@@ -50,9 +50,9 @@ pub(super) async fn execute(d: &mut DdlContext<'_>, statement: &LesserStatement)
         LesserAction::CreateCast {
             source,
             target,
-            function,
+            method,
             context,
-        } => cast::create(d, [source, target], function.as_ref(), *context).await?,
+        } => cast::create(d, [source, target], method, *context).await?,
         LesserAction::CreateStatistics {
             name,
             if_not_exists,

@@ -146,7 +146,7 @@ fn body(d: &mut DdlContext<'_>, create: &CreateRoutine) -> Result<(Language, Str
     }
 }
 
-/// `unaccent` is only stable. To index it, schemas commonly declare its function in C once more, as immutable.
+/// `unaccent` is only stable in PostgreSQL. To index it, schemas commonly declare its function in C once more, as immutable.
 fn unaccent_body(d: &mut DdlContext<'_>, parameters: usize) -> Result<String> {
     let extension = d
         .catalog

@@ -108,7 +108,7 @@ async fn alter(
 }
 
 /// Scripts give an owner or a search path to all functions of a schema, and so to those of extensions, whose answers depend on neither.
-/// Any other change of a routine without a descriptor gets the `refusal`.
+/// They make `unaccent` immutable, which it is here. Any other change of a routine without a descriptor gets the `refusal`.
 fn pass_over(
     d: &mut DdlContext<'_>,
     name: &RoutineName,
@@ -118,16 +118,21 @@ fn pass_over(
     let Some(owner) = built_in::extension_owner(d, name)? else {
         return Err(refusal);
     };
-    let what = match options {
-        [RoutineOption::Owner(role)] => {
-            super::namespace::role_of(d, &Owner::Ident(role.clone()))?;
-            "owner"
-        }
-        [RoutineOption::Set(setting, _)] if setting == "search_path" => "search path",
-        _ => return Err(refusal),
-    };
-    d.must_own(owner, "function", &name.name.to_string())?;
-    d.notice(format!("the {what} of an extension's function is not kept"));
+    for option in options {
+        let what = match option {
+            RoutineOption::Owner(role) => {
+                super::namespace::role_of(d, &Owner::Ident(role.clone()))?;
+                "owner"
+            }
+            RoutineOption::Set(setting, _) if setting == "search_path" => "search path",
+            RoutineOption::Volatility(_) => "volatility",
+            RoutineOption::Parallel(_) => "parallel safety",
+            RoutineOption::Cost(_) => "cost",
+            _ => return Err(refusal),
+        };
+        d.must_own(owner, "function", &name.name.to_string())?;
+        d.notice(format!("the {what} of an extension's function is not kept"));
+    }
     Ok(())
 }
 

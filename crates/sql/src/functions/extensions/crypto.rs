@@ -1,5 +1,6 @@
-//! `pgcrypto`: digests, HMAC, random bytes, and passwords with bcrypt.
+//! `pgcrypto`: digests, HMAC, random bytes, and passwords with bcrypt or MD5.
 
+use super::md5_crypt;
 use crate::context::StatementContext;
 use crate::functions::Volatility;
 use crate::functions::define::*;
@@ -59,9 +60,7 @@ pub(super) fn register(d: &mut Definitions<'_>) {
         d.strict(
             signature,
             typed!(context, |name: &str, cost: Option<i32>| salt(
-                context,
-                name,
-                cost.unwrap_or(DEFAULT_COST)
+                context, name, cost
             )?),
         );
     }
@@ -119,22 +118,29 @@ fn checked(cost: i32) -> Result<u32> {
     }
 }
 
-fn salt(context: &StatementContext, name: &str, cost: i32) -> Result<String> {
-    if !name.eq_ignore_ascii_case("bf") {
-        return Err(Error::unsupported(format!("gen_salt('{name}')")));
+fn salt(context: &StatementContext, name: &str, cost: Option<i32>) -> Result<String> {
+    match (name.to_ascii_lowercase().as_str(), cost) {
+        ("bf", _) => Ok(format!(
+            "$2a${:02}${}",
+            checked(cost.unwrap_or(DEFAULT_COST))?,
+            BASE64.encode(random_bytes(context, 16)?)
+        )),
+        ("md5", None | Some(0 | md5_crypt::ROUNDS)) => {
+            Ok(format!("$1${}", BASE64.encode(random_bytes(context, 6)?)))
+        }
+        ("md5", _) => Err(invalid("gen_salt: Incorrect number of rounds")),
+        _ => Err(Error::unsupported(format!("gen_salt('{name}')"))),
     }
-    Ok(format!(
-        "$2a${:02}${}",
-        checked(cost)?,
-        BASE64.encode(random_bytes(context, 16)?)
-    ))
 }
 
 /// `setting` is a salt, or a hash, which begins with its salt.
 fn crypt(password: &str, setting: &str) -> Result<String> {
+    if let Some(salt) = setting.strip_prefix("$1$") {
+        return md5_crypt::hash(password, salt);
+    }
     let setting = setting
         .strip_prefix("$2a$")
-        .ok_or_else(|| Error::unsupported("crypt with another algorithm than bf"))?;
+        .ok_or_else(|| Error::unsupported("crypt with another algorithm than bf and md5"))?;
     let read = setting.split_once('$').and_then(|(cost, rest)| {
         let salt: [u8; 16] = BASE64.decode(rest.get(..22)?).ok()?.try_into().ok()?;
         Some((cost.parse().ok()?, salt))

@@ -5,7 +5,7 @@ use crate::functions::define::*;
 use crate::functions::typed::Texts;
 use crate::functions::typed::typed;
 use types::packed::hstore::Hstore;
-use types::{Array, CompositeType};
+use types::{Array, CompositeType, Jsonb};
 use types::{Datum, Error, Result, SqlState, SqlType};
 
 pub(super) fn register(d: &mut Definitions<'_>) {
@@ -39,6 +39,14 @@ pub(super) fn register(d: &mut Definitions<'_>) {
     d.strict(
         "hstore_to_json(hstore) json",
         typed!(|a: Hstore| Datum::Json(a.to_jsonb().to_string().into())),
+    );
+    d.strict(
+        "hstore_to_jsonb_loose(hstore) jsonb",
+        typed!(|a: Hstore| loose_jsonb(&a)?),
+    );
+    d.strict(
+        "hstore_to_json_loose(hstore) json",
+        typed!(|a: Hstore| Datum::Json(loose_json(&a).into())),
     );
     d.returning(
         "set each(hstore) record[]",
@@ -255,4 +263,28 @@ fn populated(context: &StatementContext, row: &Datum, a: &Hstore) -> Result<Datu
             Some(Some(text)) => Datum::parse_text(text, sql_type, &format),
         });
     Ok(row.row_type.record(values.collect::<Result<_>>()?))
+}
+
+/// `t`, `f` and what is a number in JSON have no quotes.
+fn loose_json(store: &Hstore) -> String {
+    let is_number = |text: &str| {
+        text.starts_with(|it: char| it == '-' || it.is_ascii_digit())
+            && text.ends_with(|it: char| it.is_ascii_digit())
+            && serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok()
+    };
+    let members = store.pairs().map(|(key, value)| {
+        let value = match value {
+            None => "null".into(),
+            Some("t") => "true".into(),
+            Some("f") => "false".into(),
+            Some(number) if is_number(number) => number.into(),
+            Some(text) => Jsonb::string(text).to_string(),
+        };
+        format!("{}: {value}", Jsonb::string(key))
+    });
+    format!("{{{}}}", Vec::from_iter(members).join(", "))
+}
+
+fn loose_jsonb(store: &Hstore) -> Result<Datum> {
+    Datum::parse_text(&loose_json(store), &SqlType::Jsonb, &Default::default())
 }

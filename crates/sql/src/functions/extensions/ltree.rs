@@ -30,6 +30,14 @@ pub(super) fn register(d: &mut Definitions<'_>) {
         );
     }
     d.strict(
+        "lca(ltree[]) ltree",
+        typed!(|paths: &Datum| common_ancestor(&unpacked(paths)?)),
+    );
+    d.strict("lca(ltree, ltree, variadic ltree) ltree", |_, args| {
+        let paths = args.iter().map(Ltree::unpack).collect::<Result<Vec<_>>>()?;
+        Ok(common_ancestor(&paths).map_or(Datum::Null, |it| it.pack()))
+    });
+    d.strict(
         "index(ltree, ltree) int4",
         typed!(|a: Ltree, b: Ltree| a
             .0
@@ -110,6 +118,17 @@ fn unpacked<T: Value>(value: &Datum) -> Result<Vec<T>> {
         Datum::Array(array) => array.elements.iter().map(T::unpack).collect(),
         one => Ok(vec![T::unpack(one)?]),
     }
+}
+
+/// The longest one. No path is its own ancestor, so an empty one has none.
+fn common_ancestor(paths: &[Ltree]) -> Option<Ltree> {
+    let mut common = paths.first()?.0.as_slice();
+    for path in paths {
+        let (_, parent) = path.0.split_last()?;
+        let shared = common.iter().zip(parent).take_while(|(a, b)| a == b);
+        common = &common[..shared.count()];
+    }
+    Some(Ltree(common.to_vec()))
 }
 
 /// Negative numbers count from the end.

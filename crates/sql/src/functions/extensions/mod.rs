@@ -3,8 +3,9 @@
 use super::define::Definitions;
 use super::sets::set_function;
 use super::{Registry, Volatility};
+use crate::catalog::routines::Routine;
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 use types::{Error, Result, SqlState};
 
 mod ciphers;
@@ -17,7 +18,9 @@ mod fuzzy;
 mod hstore;
 mod intarray;
 mod ltree;
+mod md5_crypt;
 mod pgp;
+mod statements;
 pub(crate) mod tablefunc;
 pub(crate) mod trigrams;
 pub(super) mod unaccent;
@@ -44,12 +47,19 @@ pub const OVERLOADS: [&str; 10] = [
 /// Built-in aggregates that take the types of extensions here. In PostgreSQL those bring their own.
 pub const AGGREGATES: [&str; 4] = ["avg", "max", "min", "sum"];
 
+/// The functions of extensions that run queries.
+pub(crate) fn routines() -> impl Iterator<Item = &'static Arc<Routine>> {
+    tablefunc::ROUTINES
+        .iter()
+        .chain(statements::ROUTINES.iter())
+}
+
 /// An extension that can be installed. Version and comment are PostgreSQL 18's.
 pub struct Available {
     pub name: &'static str,
     pub version: &'static str,
     pub comment: &'static str,
-    /// Functions that it has in PostgreSQL and not here.
+    /// Functions that it has in PostgreSQL and that it does not register. They are refused unless they are [`routines`].
     refused: &'static str,
     register: fn(&mut Definitions<'_>),
 }
@@ -108,7 +118,7 @@ pub const AVAILABLE: &[Available] = &[
         name: "hstore",
         version: "1.8",
         comment: "data type for storing sets of (key, value) pairs",
-        refused: "hstore_to_json_loose hstore_to_jsonb_loose",
+        refused: "",
         register: hstore::register,
     },
     Available {
@@ -122,7 +132,7 @@ pub const AVAILABLE: &[Available] = &[
         name: "ltree",
         version: "1.3",
         comment: "data type for hierarchical tree-like structures",
-        refused: "lca",
+        refused: "",
         register: ltree::register,
     },
     Available {

@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock};
 use types::SqlType;
 use types::routine::Volatility;
 
-pub const CROSSTAB: &str = "crosstab";
+const CROSSTAB: &str = "crosstab";
 /// Among the ids of the extensions' types.
 const FIRST_OID: ObjectId = 16_100;
 

@@ -16,8 +16,9 @@ static REPLACEMENTS: LazyLock<FxHashMap<char, &str>> = LazyLock::new(|| {
 });
 
 pub(super) fn register(d: &mut Definitions<'_>) {
-    let mut d = d.with(crate::functions::Volatility::Stable);
+    // In PostgreSQL its rules can be changed, so it is only stable until a schema says otherwise, as many do.
     d.strict("unaccent(text) text", typed!(|text: &str| unaccent(text)));
+    let mut d = d.with(crate::functions::Volatility::Stable);
     d.strict(
         "unaccent(regdictionary, text) text",
         |context, args| match context.catalog.extension(oid(args, 0)?) {
