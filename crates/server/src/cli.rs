@@ -3,10 +3,12 @@
 mod cert;
 mod operate;
 mod proxy;
+mod scripts;
 
 pub use cert::{CertCommand, CreateCaArgs, CreateClientArgs, CreateNodeArgs};
 pub use operate::{ClusterCommand, NodeAction, NodeCommand, Reach, SagaCommand, SagaId};
 pub use proxy::{ProxyArgs, ProxyPolicy};
+pub use scripts::Scripts;
 
 use crate::config::{Address, Bytes, LoopbackAuth, Period};
 use crate::demo::Bounds;
@@ -300,13 +302,8 @@ pub struct SqlArgs {
     )]
     pub url: String,
 
-    /// Run this statement and exit; may be given several times
-    #[arg(short = 'e', long, short_alias = 'c', value_name = "SQL")]
-    pub execute: Vec<String>,
-
-    /// Run the statements of this file and exit; may be given several times
-    #[arg(short = 'f', long, value_name = "FILE")]
-    pub file: Vec<PathBuf>,
+    #[command(flatten)]
+    pub scripts: Scripts,
 
     /// Set a variable, as \set does; may be given several times
     #[arg(

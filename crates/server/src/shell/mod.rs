@@ -106,16 +106,11 @@ pub trait Extension {
 /// `phantomdb sql`.
 pub fn run(args: &SqlArgs) -> Result<ExitCode, String> {
     let mut shell = Shell::open(Settings::parse(&args.url)?).map_err(|error| error.0)?;
-    if !args.execute.is_empty() && !io::stdout().is_terminal() {
+    let mut sources = args.scripts.0.clone();
+    if sources.iter().any(|it| matches!(it, Source::Text(_))) && !io::stdout().is_terminal() {
         shell.style.format = Format::Tsv;
     }
     shell.follow(args)?;
-    let given = args
-        .execute
-        .iter()
-        .map(|sql| Source::text(sql))
-        .chain(args.file.iter().map(|path| Source::File(path.clone())));
-    let mut sources: Vec<Source> = given.collect();
     if sources.is_empty() && io::stdin().is_terminal() {
         println!(
             "PhantomDB shell {}. Type SQL, \\? for help, \\q to leave.",

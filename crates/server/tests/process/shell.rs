@@ -17,6 +17,19 @@ pub fn shell(node: &Node, home: &Path) -> Command {
 }
 
 #[test]
+fn statements_and_files_run_in_the_order_of_the_command_line() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (home, node) = (folder.path(), Node::start(folder.path()));
+    fs::write(home.join("script"), "CREATE TABLE t AS SELECT 7 AS n").expect("a file");
+    let mut command = shell(&node, home);
+    command.args(["-qAt", "-e", "BEGIN", "-f", "script", "-e", "TABLE t"]);
+    command.args(["-c", "ROLLBACK", "-f", "script"]);
+    let output = command.output().expect("the program runs");
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(output.stdout, b"7\n");
+}
+
+#[test]
 fn a_script_copies_describes_and_ends_at_its_first_error() {
     let folder = tempfile::tempdir().expect("a folder");
     let (home, node) = (folder.path(), Node::start(folder.path()));
