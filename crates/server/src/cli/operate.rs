@@ -28,7 +28,8 @@ pub struct Reach {
   phantomdb node replace 2 db4:5451       it leaves for good, once that node has joined
   phantomdb node decommission 2 --no-wait --url postgres://phantom@db1:5450/phantom
 
-Exit codes: 0 it is done, or accepted with --no-wait; 1 it was refused, or no node answers; 2 wrong arguments.
+Exit codes: 0 it is done, or accepted with --no-wait; 1 it was refused, no node answers, or a drained node must not
+be stopped; 2 wrong arguments.
 Ctrl-C while a command waits does not stop what it began; cancel does.")]
 pub enum NodeCommand {
     /// List the nodes and what each holds

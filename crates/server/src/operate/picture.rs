@@ -70,6 +70,19 @@ pub async fn held(client: &mut Client, node: u64) -> Result<(u64, u64), String> 
     Ok((number(0).unwrap_or(0), number(1).unwrap_or(0)))
 }
 
+/// The shards that would have no majority without this node. Those of one or two copies never have, and do not count.
+pub async fn shards_that_need(client: &mut Client, node: u64) -> Result<Vec<String>, String> {
+    let query = format!(
+        "WITH voters AS (SELECT id AS shard, unnest(string_to_array(replicas, ','))::int8 AS node FROM phantom.shards \
+         EXCEPT SELECT id, unnest(string_to_array(learners, ','))::int8 FROM phantom.shards) \
+         SELECT v.shard FROM voters v \
+         LEFT JOIN phantom.replicas r ON r.shard = v.shard AND r.node = v.node AND r.role = 'voter' AND r.node <> {node} \
+         GROUP BY v.shard HAVING bool_or(v.node = {node}) AND count(*) > 2 AND 2 * count(r.node) <= count(*) ORDER BY 1"
+    );
+    let rows = client.query(&query).await?;
+    Ok(rows.into_iter().flatten().flatten().collect())
+}
+
 /// Moves under way that concern a node, and what happened to it lately, the newest first.
 pub async fn about(client: &mut Client, node: u64) -> Result<(Rows, Rows), String> {
     let moves = client.query(MOVES_UNDER_WAY).await?;

@@ -5,11 +5,14 @@ use super::picture::{self, Node};
 use super::progress::Progress;
 use indicatif::HumanBytes;
 use std::time::{Duration, Instant};
+use types::words::counted;
 
 /// Between two looks.
 const POLL: Duration = Duration::from_millis(300);
 /// For a node that replaces another: as long as a person needs to start it.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(120);
+/// For the other copies of a drained node's shards: the node that was restarted before it may be just coming back.
+const MAJORITY_TIMEOUT: Duration = Duration::from_secs(10);
 /// To move an empty replica takes about as long as to copy so many bytes.
 const MOVE_BYTES: u64 = 4 << 20;
 
@@ -90,6 +93,9 @@ pub async fn until(client: &mut Client, number: u64, goal: Goal) -> Result<(), S
         let node = node.ok_or_else(|| format!("node {number} is not there any more"))?;
         if goal.is_reached(node) {
             drop(progress);
+            if goal == Goal::Drained {
+                until_dispensable(client, number).await?;
+            }
             let seconds = began.elapsed().as_secs_f64();
             println!("node {number} {done} ({seconds:.1} s)");
             return Ok(());
@@ -102,6 +108,25 @@ pub async fn until(client: &mut Client, number: u64, goal: Goal) -> Result<(), S
         }
         let (left, words) = goal.left(client, node).await?;
         progress.show(began.elapsed(), left, &words);
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+/// A node is drained in order to be stopped, so an error says that it must not be.
+async fn until_dispensable(client: &mut Client, number: u64) -> Result<(), String> {
+    let began = Instant::now();
+    loop {
+        let shards = picture::shards_that_need(client, number).await?;
+        let Some(first) = shards.first() else {
+            return Ok(());
+        };
+        if began.elapsed() > MAJORITY_TIMEOUT {
+            return Err(format!(
+                "do not stop node {number}: {} no majority without it (shard {first} first), as other copies do not answer\n\
+                 HINT: See `phantomdb cluster status`. The node stays drained until `phantomdb node cancel {number}`.",
+                counted(shards.len(), "shard has", "shards have")
+            ));
+        }
         tokio::time::sleep(POLL).await;
     }
 }

@@ -158,6 +158,15 @@ async fn a_drained_node_sends_its_clients_away_until_it_serves_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_is_not_called_drained_while_a_majority_needs_it() {
+    let mut cluster = Cluster::of_three().await;
+    cluster.nodes.pop();
+    let first = &cluster.nodes[0];
+    let why = "do not stop node 2: 1 shard has no majority without it";
+    refused_for(first, &["node", "drain", "2"], why);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_is_decommissioned_once_there_is_room_elsewhere() {
     let mut cluster = Cluster::of_three().await;
     let client = cluster.nodes[1].connect().await;
