@@ -25,7 +25,7 @@ const SALT_BYTES: usize = 16;
 /// What a file may claim to hold: more than the largest row.
 const MAX_PLAIN_BYTES: u64 = 4 << 30;
 /// Manifests that are asked for at once.
-const PARALLEL_READS: usize = 16;
+pub(super) const PARALLEL_READS: usize = 16;
 
 /// Compresses, and with a key encrypts: AES-256-GCM under a random nonce, which follows the bytes. The file's path is authenticated,
 /// so no file can stand in for another.

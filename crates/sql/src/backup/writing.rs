@@ -1,6 +1,6 @@
 //! A backup: which moment it is of and what it builds on; its files, one in each step; its manifest.
 
-use super::archive::{Archive, missing};
+use super::archive::{Archive, PARALLEL_READS, missing};
 use super::format::{DataFile, Index, Summary, time_text};
 use super::ledger::{self, Entry, Task};
 use super::request::BackupRequest;
@@ -13,6 +13,7 @@ use crate::cluster::loss;
 use crate::instance::Instance;
 use crate::jobs::work::StoredKey;
 use crate::streams::{self, slots::is_kept};
+use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -242,16 +243,33 @@ async fn begin(
     Ok((summary, None))
 }
 
-/// The index of a backup, if all that it builds on are still there.
+/// The index of a backup, if all its files and those of all that it builds on are still there.
 async fn parent(archive: &mut Archive, last: &Summary, passphrase: Option<&str>) -> Result<Index> {
     let there = archive.backups().await?;
-    let own = there.iter().filter(|it| it.base == last.base);
-    let depths = BTreeSet::from_iter(own.map(|it| it.depth));
+    let own = Vec::from_iter(there.iter().filter(|it| it.base == last.base));
+    let depths = BTreeSet::from_iter(own.iter().map(|it| it.depth));
     if (0..=last.depth).any(|depth| !depths.contains(&depth)) {
         return Err(Error::corrupt("a backup of its chain is missing"));
     }
     archive.unlock(last.encryption.as_ref(), passphrase).await?;
+    for some in own.chunks(PARALLEL_READS) {
+        let looks = Vec::from_iter(some.iter().map(|it| require_whole(archive, &it.name)));
+        try_join_all(looks).await?;
+    }
     index_of(archive, &last.name).await
+}
+
+async fn require_whole(archive: &Archive, backup: &str) -> Result<()> {
+    require_files(archive, backup, &index_of(archive, backup).await?.files).await
+}
+
+/// It does not read them.
+async fn require_files(archive: &Archive, backup: &str, files: &[DataFile]) -> Result<()> {
+    let there = BTreeSet::from_iter(archive.location.list(backup).await?.files);
+    match files.iter().find(|it| !there.contains(&it.stored.name)) {
+        Some(file) => Err(missing(&format!("{backup}/{}", file.stored.name))),
+        None => Ok(()),
+    }
 }
 
 async fn index_of(archive: &Archive, backup: &str) -> Result<Index> {
@@ -271,11 +289,8 @@ async fn written_files(
 ) -> Result<Vec<DataFile>> {
     let prefix = ledger::files_prefix(id);
     let files: Vec<DataFile> = ledger::rows(instance.coordinator.shards(), &prefix).await?;
-    let there = BTreeSet::from_iter(archive.location.list(backup).await?.files);
-    match files.iter().find(|it| !there.contains(&it.stored.name)) {
-        Some(file) => Err(missing(&format!("{backup}/{}", file.stored.name))),
-        None => Ok(files),
-    }
+    require_files(archive, backup, &files).await?;
+    Ok(files)
 }
 
 pub(super) fn other_task() -> Error {
