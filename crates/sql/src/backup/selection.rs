@@ -158,11 +158,7 @@ impl Selection {
                 at_rest(table, &mut notes);
                 table.partition.take_if(|_| Some(table.oid) == root);
                 if Some(table.oid) == root {
-                    table.inheritance.parents.clear();
-                    table.inheritance.children.clear();
-                    table.inheritance.given.clear();
-                    // They would go on changing the table that this one may be a copy of.
-                    table.rules.clear();
+                    stand_alone(table, &catalog, &mut notes);
                 }
                 tables.push(table.clone());
             }
@@ -222,6 +218,28 @@ fn with_parts(
     let owned = owned.filter(|it| it.owned_by.is_some_and(|(by, _)| all.contains(&by)));
     let owned = Vec::from_iter(owned.map(|it| it.oid));
     Ok([all, owned].concat())
+}
+
+/// Cuts what ties a table to those that are not restored with it.
+fn stand_alone(table: &mut Table, catalog: &Catalog, notes: &mut Vec<String>) {
+    let inheritance = &mut table.inheritance;
+    let children = std::mem::take(&mut inheritance.children).into_iter();
+    let mut children = children.filter_map(|oid| catalog.table(oid));
+    if let Some(first) = children.next() {
+        notes.push(format!(
+            "The tables that inherit from it, such as \"{}\", were left out with their rows.",
+            first.name
+        ));
+    }
+    let parents = inheritance.parents.drain(..);
+    for parent in parents.filter_map(|oid| catalog.table(oid)) {
+        notes.push(format!("It does not inherit from \"{}\".", parent.name));
+    }
+    inheritance.given.clear();
+    // They would go on changing the table that this one may be a copy of.
+    for rule in table.rules.drain(..) {
+        notes.push(format!("Rule \"{}\" was left out.", rule.name));
+    }
 }
 
 /// Leaves out what jobs were doing to a table, which nobody would finish, and what ties it to its cluster.

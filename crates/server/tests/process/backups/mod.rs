@@ -405,3 +405,19 @@ async fn a_table_does_not_come_back_where_its_indexes_have_lost_their_meaning() 
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_that_comes_back_without_its_kin_and_its_rules_says_so() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let node = node(folder.path(), "1");
+    let (to, client) = (url(folder.path()), node.connect().await);
+    let setup = "CREATE TABLE above (a int); CREATE TABLE t () INHERITS (above); CREATE TABLE below () INHERITS (t);
+        CREATE RULE keep AS ON DELETE TO t DO INSTEAD NOTHING";
+    ask(&client, setup).await;
+    ask(&client, &format!("BACKUP TO '{to}'")).await;
+    ask(&client, &format!("RESTORE TABLE t AS u FROM '{to}'")).await;
+    let note = "SELECT note FROM phantom.backups WHERE kind = 'restore'";
+    let note = ask(&client, note).await;
+    let named = Vec::from_iter(note.split('"').skip(1).step_by(2));
+    assert_eq!(named, ["below", "above", "keep"], "{note}");
+}
