@@ -1,4 +1,4 @@
-//! A process of the demo: this program again, as a child that ends with the demo.
+//! A process of the demo or of `backup verify`: this program again, as a child that ends with its parent.
 
 use std::io;
 use std::net::TcpListener;
@@ -13,6 +13,16 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 pub const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
 const ANY_PORT: &str = "127.0.0.1:0";
+
+/// All that a child gets of the variables `PHANTOMDB_…`. The others are meant for the node of this machine, and would lead the
+/// child into that one's cluster or files.
+const INHERITED: [&str; 5] = [
+    "CACHE_SIZE",
+    "COLUMN_CACHE_SIZE",
+    "LOG",
+    "MEMORY_LIMIT",
+    "ROW_CACHE_SIZE",
+];
 
 pub struct DemoChild {
     child: Child,
@@ -70,6 +80,12 @@ impl DemoChild {
 
 fn spawn(arguments: &[&str]) -> io::Result<Child> {
     let mut command = std::process::Command::new(std::env::current_exe()?);
+    for (name, _) in std::env::vars_os() {
+        let own = name.to_str().and_then(|it| it.strip_prefix("PHANTOMDB_"));
+        if own.is_some_and(|it| !INHERITED.contains(&it)) {
+            command.env_remove(name);
+        }
+    }
     command
         .args(arguments)
         .arg("--until-stdin-ends")

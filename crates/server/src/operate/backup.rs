@@ -5,6 +5,7 @@ use super::progress::Progress;
 use super::sagas::literal;
 use super::{draw, picture, run};
 use crate::cli::Reach;
+use crate::client::Settings;
 use crate::demo::child::DemoChild;
 use clap::{Args, Subcommand};
 use sql::ddl::quote_ident;
@@ -235,6 +236,8 @@ async fn start(client: &mut Client, statement: &str) -> Result<String, String> {
     // So that the job can be followed when this node is lost.
     let nodes = picture::nodes(client).await?;
     client.remember(nodes.iter().map(|node| node.sql_address.as_str()));
+    // For `--as-of`, whatever zone the role or the database has.
+    client.query("SET TimeZone = 'UTC'").await?;
     let rows = client.query_once(statement).await?;
     let id = rows.into_iter().flatten().flatten().next();
     id.ok_or_else(|| "the node has started no job".to_owned())
@@ -299,10 +302,12 @@ fn verify(statement: &str, scratch: PathBuf) -> Result<ExitCode, String> {
     super::runtime()?.block_on(async {
         let any = "127.0.0.1:0";
         let addresses = ["--sql-addr", any, "--rpc-addr", any, "--http-addr", "none"];
-        let arguments = [&["start", "--data", data.as_str()][..], &addresses[..]].concat();
+        // The restored jobs of pg_cron may act on other servers.
+        let own = ["--data", &data, "--set", "cron.launch_active_jobs=off"];
+        let arguments = [&["start"][..], &own[..], &addresses[..]].concat();
         let mut node = DemoChild::start(&arguments).await?;
         let restore = async {
-            let mut client = Client::connect(&node.url).await?;
+            let mut client = Client::connect(Settings::parse_alone(&node.url)?).await?;
             let id = start(&mut client, statement).await?;
             follow(&mut client, &id).await
         };

@@ -24,9 +24,8 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects to the node of the URL.
-    pub async fn connect(url: &str) -> Result<Client, String> {
-        let mut settings = Settings::parse(url)?;
+    /// Connects to the node that the settings name.
+    pub async fn connect(mut settings: Settings) -> Result<Client, String> {
         let name = &mut settings.application_name;
         name.get_or_insert_with(|| "phantomdb operator".to_owned());
         settings.connect_timeout.get_or_insert(CONNECT_TIMEOUT);

@@ -22,6 +22,7 @@ pub use recover::RecoverArgs;
 pub use sagas::saga;
 
 use crate::cli::{ClusterCommand, NodeAction, NodeCommand, Reach};
+use crate::client::Settings;
 use client::Client;
 use std::process::ExitCode;
 use wait::Goal;
@@ -121,7 +122,7 @@ fn run(
     work: impl AsyncFnOnce(&mut Client) -> Result<ExitCode, String>,
 ) -> Result<ExitCode, String> {
     runtime()?.block_on(async {
-        let mut client = Client::connect(&reach.url).await?;
+        let mut client = Client::connect(Settings::parse(&reach.url)?).await?;
         work(&mut client).await
     })
 }

@@ -1,9 +1,10 @@
 //! Nodes that die, jobs that are canceled, files that rot, and passphrases that are wrong.
 
-use super::{ask, node, phantomdb, refusal, until, url};
+use super::{ask, moment, node, phantomdb, refusal, until, url};
 use crate::cluster::{rpc_of, start};
-use crate::node::Node;
+use crate::node::{Node, program};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use tokio_postgres::Client;
 
 /// About 500 KiB.
@@ -141,4 +142,53 @@ async fn the_command_line_makes_verifies_and_restores_an_encrypted_backup() {
     assert_eq!(wrong, "28P01 wrong passphrase for the backup");
     let (_, listed) = phantomdb(&["backup", "list", &to, "--url", &cluster]);
     assert!(listed.contains("cluster"), "{listed}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_backup_builds_on_a_chain_that_has_lost_a_file() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let node = node(folder.path(), "1");
+    let (to, client) = (url(folder.path()), node.connect().await);
+    let backup = format!("BACKUP TO '{to}' WITH (incremental)");
+    ask(&client, "CREATE TABLE t AS SELECT 7 AS n").await;
+    ask(&client, &backup).await;
+    let first = data_files(folder.path()).pop().expect("a file");
+    ask(&client, &backup).await;
+    std::fs::remove_file(first).expect("a file");
+    ask(&client, &backup).await;
+    let made =
+        "SELECT kind, note LIKE '%is missing.' FROM phantom.backups ORDER BY begun DESC LIMIT 1";
+    assert_eq!(ask(&client, made).await, "full t");
+    ask(&client, &format!("RESTORE TABLE t AS u FROM '{to}'")).await;
+    assert_eq!(ask(&client, "TABLE u").await, "7");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_commands_do_not_follow_what_is_set_for_other_nodes_and_clients() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let node = node(folder.path(), "1");
+    let (to, client) = (url(folder.path()), node.connect().await);
+    let backup = format!("BACKUP TO '{to}' WITH (incremental)");
+    ask(&client, "CREATE TABLE t AS SELECT 7 AS n").await;
+    ask(&client, &backup).await;
+    let moment = moment(&client).await;
+    ask(&client, "DROP TABLE t").await;
+    ask(&client, &backup).await;
+
+    let mut verify = Command::new(program());
+    verify.args(["backup", "verify", &to]);
+    verify.env("PHANTOMDB_JOIN", rpc_of(&node));
+    let output = verify.env("PGSSLMODE", "require").output();
+    let output = output.expect("the program runs");
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(ask(&client, "SELECT id FROM phantom.nodes").await, "1");
+
+    ask(&client, "ALTER ROLE phantom SET TimeZone = 'Asia/Tokyo'").await;
+    let cluster = format!("postgres://phantom@{}/phantom", node.sql);
+    let in_utc = moment.strip_suffix("+00").expect("a time in UTC");
+    let (is_well, said) = phantomdb(&[
+        "restore", &to, "--table", "t", "--as-of", in_utc, "--url", &cluster,
+    ]);
+    assert!(is_well, "{said}");
+    assert_eq!(ask(&client, "TABLE t").await, "7");
 }
