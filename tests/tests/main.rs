@@ -17,6 +17,7 @@ mod executors;
 mod flat;
 mod gateways;
 mod histories;
+mod interruptions;
 mod kept_plans;
 mod large;
 mod loads;

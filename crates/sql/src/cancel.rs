@@ -44,6 +44,7 @@ struct CancelState {
     /// The [`CancelReason`] then.
     until_reason: AtomicU8,
     clock: OnceLock<Arc<dyn Clock>>,
+    is_committing: AtomicBool,
 }
 
 /// Why a statement is stopped.
@@ -122,9 +123,14 @@ impl CancelToken {
         };
         let is_late = until != 0 && now() >= until;
         if is_late {
-            self.set(self.0.until_reason.load(Ordering::Relaxed));
+            self.expire();
         }
         is_late
+    }
+
+    /// The time of [`CancelToken::until`] is up.
+    pub(crate) fn expire(&self) {
+        self.set(self.0.until_reason.load(Ordering::Relaxed));
     }
 
     /// Limits the time of what is done until the guard is dropped.
@@ -133,6 +139,29 @@ impl CancelToken {
         self.0.until_reason.store(reason as u8, Ordering::Relaxed);
         let outer = self.0.until_nanos.swap(nanos.max(1), Ordering::Relaxed);
         Until(self, outer)
+    }
+
+    /// The limit of the innermost [`CancelToken::until`]; 0 without one.
+    pub(crate) fn until_nanos(&self) -> u64 {
+        self.0.until_nanos.load(Ordering::Relaxed)
+    }
+
+    /// Puts another limit in its place, if there is one.
+    pub(crate) fn move_until(&self, nanos: u64, reason: CancelReason) {
+        if self.until_nanos() != 0 {
+            self.0.until_reason.store(reason as u8, Ordering::Relaxed);
+            self.0.until_nanos.store(nanos.max(1), Ordering::Relaxed);
+        }
+    }
+
+    /// Until the guard is dropped, the statement's work must not be: nobody would learn what has become of its commit.
+    pub(crate) fn committing(&self) -> Committing {
+        self.0.is_committing.store(true, Ordering::Relaxed);
+        Committing(self.clone())
+    }
+
+    pub(crate) fn is_committing(&self) -> bool {
+        self.0.is_committing.load(Ordering::Relaxed)
     }
 
     /// Does work of this statement, in which [`check`] asks this token.
@@ -201,6 +230,15 @@ pub struct Until<'t>(&'t CancelToken, u64);
 impl Drop for Until<'_> {
     fn drop(&mut self) {
         self.0.0.until_nanos.store(self.1, Ordering::Relaxed);
+    }
+}
+
+/// See [`CancelToken::committing`].
+pub(crate) struct Committing(CancelToken);
+
+impl Drop for Committing {
+    fn drop(&mut self) {
+        self.0.0.is_committing.store(false, Ordering::Relaxed);
     }
 }
 

@@ -362,26 +362,21 @@ impl<'a, S: Transport> Conversation<'a, S> {
     async fn simple_query(&mut self, sql: &str) -> Result<(), Failure> {
         let _timed = self.server.metrics.statement();
         let mut query = self.session.simple(sql);
-        // COPY FROM is complete once the next step has shown that it is committed.
-        let mut copied: Option<String> = None;
+        // The last statement is complete once the next step has shown that it is committed.
+        let mut last: Option<String> = None;
         loop {
             let cancel = &self.cancel;
             let next = self.session.next_simple(&mut query);
             let Some(response) = self.io.run(|| cancel.leave(), pin!(next)).await else {
                 break;
             };
-            let response = response?;
-            if let Some(tag) = copied.take() {
-                self.complete(&tag);
-            }
-            let is_copy_in = matches!(response, Response::CopyIn(_));
-            match self.respond(response, None).await? {
-                tag if is_copy_in => copied = tag,
+            match self.respond(response?, None).await? {
+                tag if query.is_done() => last = tag,
                 Some(tag) => self.complete(&tag),
                 None => {}
             }
         }
-        if let Some(tag) = copied {
+        if let Some(tag) = last {
             self.complete(&tag);
         }
         self.ready();

@@ -112,7 +112,7 @@ impl<'a> Call<'a> {
                 may_name_files: is_trusted,
             },
         };
-        let link = self.instance.connector()?.link(destination).await?;
+        let link = self.instance.open_link(destination).await?;
         Ok(Remote::new(link, Arc::clone(&self.instance.env.spawn)))
     }
 

@@ -14,6 +14,7 @@
 //! It finds no deadlock between a session and its own link.
 
 pub(crate) mod calls;
+mod insistent;
 pub(crate) mod remote;
 
 use futures::future::BoxFuture;

@@ -141,7 +141,7 @@ async fn serve(
     requests: &mut mpsc::UnboundedReceiver<Request>,
 ) -> Result<()> {
     let name = &login.server_name;
-    let link = instance.connector()?.link(login.destination()).await;
+    let link = instance.open_link(login.destination()).await;
     drop(instance);
     let link = link.map_err(|mut error| {
         if error.state == SqlState(*b"08001") {

@@ -11,10 +11,11 @@ use Mode::{Exclusive, Shared};
 use futures::future::{Either, select};
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use txn::Holder::{self, Session, Transaction};
-use txn::WaitPolicy;
 use txn::kv::Key;
+use txn::{AdvisoryLocks, WaitPolicy};
 use types::{Datum, Error, MaybeReady, Result, SqlState};
 
 /// The longest sleep, in seconds: a century, which no clock overflows on.
@@ -91,7 +92,7 @@ pub(super) fn register(registry: &mut Registry) {
         ctx, args, Shared
     ));
     d.strict("pg_advisory_unlock_all() void", |ctx, _| {
-        ctx.effects.advisory_locks()?.unlock_all();
+        locks(ctx, Session)?.unlock_all();
         Ok(Datum::void())
     });
     d.strict("pg_sleep(float8) void", |ctx, args| {
@@ -124,8 +125,18 @@ impl Drop for ShownSleep {
     }
 }
 
+/// The locks, to change them. No rollback undoes that for those of the session, and a second try would count them twice.
+fn locks(ctx: &StatementContext, holder: Holder) -> Result<Arc<AdvisoryLocks>> {
+    if holder == Session
+        && let Ok((_, session)) = ctx.effects.session()
+    {
+        session.is_unrepeatable.store(true, Relaxed);
+    }
+    ctx.effects.advisory_locks()
+}
+
 fn lock(ctx: &StatementContext, args: &[Datum], holder: Holder, mode: Mode) -> Result<Datum> {
-    let (locks, key) = (ctx.effects.advisory_locks()?, key(ctx, args)?);
+    let (locks, key) = (locks(ctx, holder)?, key(ctx, args)?);
     let policy = ctx.wait_policy();
     wait(ctx, "pg_advisory_lock", async move {
         locks.lock(key, mode == Exclusive, holder, policy).await?;
@@ -134,7 +145,7 @@ fn lock(ctx: &StatementContext, args: &[Datum], holder: Holder, mode: Mode) -> R
 }
 
 fn try_lock(ctx: &StatementContext, args: &[Datum], holder: Holder, mode: Mode) -> Result<Datum> {
-    let (locks, key) = (ctx.effects.advisory_locks()?, key(ctx, args)?);
+    let (locks, key) = (locks(ctx, holder)?, key(ctx, args)?);
     wait(ctx, "pg_try_advisory_lock", async move {
         let granted = locks.lock(key, mode == Exclusive, holder, WaitPolicy::SkipLocked);
         granted.await.map(Datum::Bool)
@@ -142,7 +153,7 @@ fn try_lock(ctx: &StatementContext, args: &[Datum], holder: Holder, mode: Mode) 
 }
 
 fn unlock(ctx: &StatementContext, args: &[Datum], mode: Mode) -> Result<Datum> {
-    let (locks, key) = (ctx.effects.advisory_locks()?, key(ctx, args)?);
+    let (locks, key) = (locks(ctx, Session)?, key(ctx, args)?);
     let released = locks.unlock(&key, mode == Exclusive);
     if !released {
         let mode = match mode {

@@ -47,13 +47,21 @@ impl Session {
         }
     }
 
+    /// Whether a transaction is open that is no block.
+    pub(super) fn is_implicit(&self) -> bool {
+        (self.active.as_ref()).is_some_and(|active| active.state == BlockState::Implicit)
+    }
+
+    /// Whether others would notice the commit of the open transaction.
+    pub(super) fn has_changes(&self) -> bool {
+        self.active.as_ref().is_some_and(|it| it.txn.has_writes())
+            || self.shared.channel_requests.mark() > 0
+            || self.shared.foreign.has_transactions()
+    }
+
     /// Ends an implicit transaction; a block stays.
     pub(super) async fn end_implicit(&mut self) -> Result<()> {
-        if self
-            .active
-            .as_ref()
-            .is_some_and(|active| active.state == BlockState::Implicit)
-        {
+        if self.is_implicit() {
             self.commit_active().await?;
         }
         Ok(())
@@ -150,7 +158,9 @@ impl Session {
             return Ok(());
         };
         let analyses = std::mem::take(&mut active.analyses);
+        let committing = self.shared.cancel.committing();
         let result = active.commit(&self.instance).await;
+        drop(committing);
         self.note_transaction(result.is_ok());
         self.after_transaction(result.is_ok());
         self.seen = self.seen.max(result?);

@@ -11,6 +11,7 @@ use crate::response::{Response, RowCursor, RowSet, RowSource, RowsTag};
 use futures::future::BoxFuture;
 use sqlparser::ast;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use syntax::{CursorOptions, FetchCount, FetchStatement, Statement};
 use txn::kv::Key;
 use types::{Datum, Error, Result, SqlState};
@@ -124,18 +125,27 @@ impl Session {
         else {
             return Err(no_cursor(&fetch.cursor));
         };
+        // Until the end below: this may be dropped at any await.
+        if std::mem::replace(&mut cursor.is_broken, true) {
+            return Err(super::portals::cannot_run(&fetch.cursor));
+        }
+        if cursor.is_held() {
+            self.shared.is_unrepeatable.store(true, Relaxed);
+        }
         let mut reading = Reading {
             txn: &mut active.txn,
             runtime: &instance.runtime,
         };
         if fetch.moves_only {
             let passed = cursor.pass(fetch.count, &mut reading).await?;
+            cursor.is_broken = false;
             return Ok(Response::Complete(format!("MOVE {passed}")));
         }
         let rows = cursor.fetch(fetch.count, &mut reading).await?;
         let columns = Arc::clone(cursor.columns());
         let mut memory = instance.runtime.kept_rows();
         memory.add(&rows)?;
+        cursor.is_broken = false;
         let set = RowSet {
             columns,
             rows: RowSource::counted(rows, memory),

@@ -518,6 +518,11 @@ impl Session {
     /// Sync: ends the implicit transaction of a pipeline.
     pub async fn sync(&mut self) -> Result<()> {
         self.end_limits();
+        if self.is_implicit() {
+            // Deferred checks have a time of their own: the client may have paused since its last statement.
+            self.begin_limits();
+            self.end_limits();
+        }
         self.end_unwatched().await?;
         if self.active.is_none() {
             self.portals.clear();

@@ -3,6 +3,8 @@
 //! A statement's time runs from its first message until its last row is sent: text that takes long to read and plan counts,
 //! and the wire layer holds the limit too while it takes rows ([`Session::time_limit`]). When the time is up, the
 //! statement's [`CancelToken`] is set with the reason, and the statement ends as by a cancel request.
+//!
+//! **Guarantee:** neither ends a commit midway, nor fails a statement whose changes are committed while its rows are sent.
 
 use super::Session;
 use crate::cancel::{CancelReason, CancelToken};
@@ -15,9 +17,25 @@ use std::time::Duration;
 use types::Result;
 use types::env::{BoxFuture, Clock};
 
+/// What stops the statement that began last.
+#[derive(Default)]
+pub(super) struct Limits {
+    statement: Option<Deadline>,
+    transaction: Option<Deadline>,
+    /// Its changes are committed, so only the end of the session does.
+    pub is_committed: bool,
+}
+
+impl Limits {
+    fn first(&self) -> Option<Deadline> {
+        let both = self.statement.into_iter().chain(self.transaction);
+        both.min_by_key(|deadline| deadline.nanos)
+    }
+}
+
 /// When a statement is to be stopped, on the monotonic clock, and why.
 #[derive(Clone, Copy)]
-pub(super) struct Deadline {
+struct Deadline {
     nanos: u64,
     reason: CancelReason,
 }
@@ -54,29 +72,36 @@ impl TimeLimit {
                 let Some(limit) = end else {
                     return Poll::Pending;
                 };
-                let Deadline { nanos, reason } = limit.deadline;
+                let nanos = limit.deadline.nanos;
                 let timer = limit.timer.get_or_insert_with(|| {
                     let left = nanos.saturating_sub(limit.clock.monotonic_nanos());
                     limit.clock.sleep(Duration::from_nanos(left))
                 });
                 ready!(timer.as_mut().poll(cx));
+                if cancel.until_nanos() > nanos.max(1) {
+                    // A procedure has begun another transaction.
+                    (limit.deadline.nanos, limit.timer) = (cancel.until_nanos(), None);
+                    continue;
+                }
                 *end = None;
-                cancel.cancel_for(reason);
+                cancel.expire();
             }
         })
         .await
     }
 
-    /// The same for work that is dropped once the statement is canceled.
+    /// The same for work that is dropped once the statement is canceled, and no commit of it is under way.
     pub async fn run<T>(&mut self, work: impl Future<Output = Result<T>>) -> Result<T> {
         let cancel = self.cancel.clone();
         let mut canceled = pin!(cancel.canceled());
         let mut work = pin!(work);
         self.hold(poll_fn(|cx| {
             // Work that never has to wait gives no timer a chance.
-            cancel.check()?;
+            if !cancel.is_committing() {
+                cancel.check()?;
+            }
             match work.as_mut().poll(cx) {
-                Poll::Pending => {
+                Poll::Pending if !cancel.is_committing() => {
                     ready!(canceled.as_mut().poll(cx));
                     Poll::Ready(Err(cancel.error()))
                 }
@@ -90,9 +115,13 @@ impl TimeLimit {
 impl Session {
     /// The limit of the statement that has begun last.
     pub fn time_limit(&self) -> TimeLimit {
+        if self.limits.is_committed {
+            let cancel = self.shared.end.clone();
+            return TimeLimit { cancel, end: None };
+        }
         TimeLimit {
             cancel: self.shared.cancel.clone(),
-            end: self.deadline.map(|deadline| End {
+            end: self.limits.first().map(|deadline| End {
                 deadline,
                 clock: Arc::clone(&self.instance.env.clock),
                 timer: None,
@@ -110,7 +139,7 @@ impl Session {
         self.active.as_ref()?;
         let now = self.instance.env.clock.monotonic_nanos();
         let end = self.transaction_deadline(now)?;
-        Some(Duration::from_nanos(end.saturating_sub(now)))
+        Some(Duration::from_nanos(end.nanos.saturating_sub(now)))
     }
 
     /// A message of a statement has come. With its first one its time begins; what was canceled before was another.
@@ -138,31 +167,43 @@ impl Session {
 
     fn begin_time_limit(&mut self) {
         let (statement, transaction) = (self.kept.statement_timeout, self.kept.transaction_timeout);
-        self.deadline = None;
+        self.limits = Limits::default();
         if statement.is_none() && transaction.is_none() {
             return;
         }
         let now = self.instance.env.clock.monotonic_nanos();
-        let statement = statement.map(|timeout| Deadline {
+        self.limits.statement = statement.map(|timeout| Deadline {
             nanos: now.saturating_add(nanos(timeout)),
             reason: CancelReason::StatementTimeout,
         });
-        let transaction = self.transaction_deadline(now).map(|nanos| Deadline {
-            nanos,
-            reason: CancelReason::TransactionTimeout,
-        });
-        let both = statement.into_iter().chain(transaction);
-        self.deadline = both.min_by_key(|deadline| deadline.nanos);
+        self.limits.transaction = self.transaction_deadline(now);
+    }
+
+    /// A procedure has begun another transaction, which has its own time.
+    pub(super) fn renew_transaction_limit(&mut self) {
+        if self.limits.transaction.is_none() {
+            return;
+        }
+        let now = self.instance.env.clock.monotonic_nanos();
+        self.limits.transaction = self.transaction_deadline(now);
+        let (nanos, reason) = match self.limits.first() {
+            Some(Deadline { nanos, reason }) => (nanos, reason),
+            None => (u64::MAX, CancelReason::TransactionTimeout),
+        };
+        self.shared.cancel.move_until(nanos, reason);
     }
 
     /// The transaction's time runs from its first statement that a limit was set for.
-    fn transaction_deadline(&mut self, now: u64) -> Option<u64> {
+    fn transaction_deadline(&mut self, now: u64) -> Option<Deadline> {
         let timeout = self.kept.transaction_timeout?;
         let began = match &mut self.active {
             Some(active) => *active.timed_from_nanos.get_or_insert(now),
             None => now,
         };
-        Some(began.saturating_add(nanos(timeout)))
+        Some(Deadline {
+            nanos: began.saturating_add(nanos(timeout)),
+            reason: CancelReason::TransactionTimeout,
+        })
     }
 }
 

@@ -11,7 +11,8 @@
 //!    and a `StatementContext`.
 //! 3. The direct executor answers at once, or DataFusion gives a stream of batches that owns its
 //!    snapshot.
-//! 4. Without a block the transaction commits before the response is given out.
+//! 4. Without a block the transaction commits before the response is given out. If it has had other statements and the rows are
+//!    still to be computed, it commits after them: at Sync, or with the next look at the query string.
 
 mod acting;
 pub mod activity;
@@ -117,7 +118,7 @@ pub struct Session {
     /// See [`crate::plan_cache::PlanCache::space`].
     plan_space: u64,
     /// Of the statement that began last.
-    deadline: Option<limits::Deadline>,
+    limits: limits::Limits,
     /// That one has not run yet: only its text has come, or its parameters.
     has_limits: bool,
     /// When the message came that has the next statement executed; Unix microseconds.
@@ -200,7 +201,7 @@ impl Session {
             inbox: None,
             expr_settings: Arc::new(expr_settings),
             plan_space: 0,
-            deadline: None,
+            limits: Default::default(),
             has_limits: false,
             came_micros: None,
             tracing: Default::default(),
@@ -295,6 +296,7 @@ impl Session {
 
     /// The wire layer failed while it streamed rows: the transaction is as after any error.
     pub fn fail(&mut self) {
+        self.end_limits();
         self.end_turn();
         if self
             .instance

@@ -16,6 +16,7 @@
 //! - CALL and DO once they have committed.
 //! - Statements that have failed to move a slot, sent a message that is not transactional, called dblink, or written a file
 //!   or a foreign table.
+//! - Statements that have taken or released an advisory lock of the session, or moved a cursor that is held.
 //! - COPY FROM STDIN once its data has begun to come.
 
 use super::Session;

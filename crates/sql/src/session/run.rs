@@ -39,8 +39,8 @@ impl Session {
         let is_described = place.described && !matches!(prepared.statement, Statement::Fetch(_));
         let described = is_described.then(|| prepared.columns.clone()).flatten();
         self.is_in_script = place.in_script;
-        self.is_alone =
-            self.active.is_none() && (place.last || is_concurrent_index(&prepared.statement));
+        let is_first = self.active.is_none();
+        self.is_alone = is_first && (place.last || is_concurrent_index(&prepared.statement));
         let span = types::trace::Span::child("execute");
         let response = span
             .during(pin!(self.execute_inner(prepared, params)))
@@ -57,9 +57,13 @@ impl Session {
         }
         // Its rows are shown by the settings that it leaves.
         self.refresh_settings();
-        // COPY FROM goes on with its data.
-        if place.last && !matches!(response, Response::CopyIn(_)) {
-            self.end_implicit().await?;
+        // COPY FROM goes on with its data. Rows that are still to be computed may fail, which must undo the statements before.
+        let stays_open = matches!(response, Response::CopyIn(_)) || !is_first && goes_on(&response);
+        if place.last && !stays_open && self.is_implicit() {
+            let has_rows = matches!(response, Response::Rows { .. } | Response::CopyOut { .. });
+            let has_changes = has_rows && self.has_changes();
+            self.commit_active().await?;
+            self.limits.is_committed = has_changes;
         }
         Ok(response)
     }

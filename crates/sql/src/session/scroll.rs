@@ -92,6 +92,8 @@ pub(super) struct Cursor {
     /// How many rows came so far.
     came: usize,
     at_end: bool,
+    /// A FETCH or MOVE has not come to its end, and the rows that it had taken are lost.
+    pub is_broken: bool,
     /// Its line in `pg_cursors`.
     listed: Arc<ListedCursor>,
 }
@@ -115,6 +117,7 @@ impl Cursor {
             position: 0,
             came: 0,
             at_end: false,
+            is_broken: false,
             listed,
         }
     }
@@ -122,6 +125,11 @@ impl Cursor {
     /// The end of a transaction: whether the cursor is still there.
     pub fn outlives(&mut self, committed: bool) -> bool {
         self.held |= self.hold && committed;
+        self.held
+    }
+
+    /// Whether it has outlived its transaction.
+    pub fn is_held(&self) -> bool {
         self.held
     }
 

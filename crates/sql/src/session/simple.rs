@@ -72,7 +72,10 @@ impl Session {
                 limit.run(trace.during(steps)).await
             };
             match steps {
-                Ok(steps) if steps.is_empty() => return Some(Ok(Response::Empty)),
+                Ok(steps) if steps.is_empty() => {
+                    self.end_limits();
+                    return Some(Ok(Response::Empty));
+                }
                 Ok(steps) => query.steps = steps,
                 Err(error) => {
                     self.fail();
@@ -84,7 +87,7 @@ impl Session {
             self.begin_trace(query.parent);
         }
         let Some(step) = query.steps.pop_front() else {
-            // Still open only after COPY FROM, whose data came between two calls.
+            // Still open only if rows, or the data of COPY, have passed between two calls.
             return self.end_unwatched().await.err().map(Err);
         };
         let is_alike = |shape: &Arc<Prepared>| matches!(&step, Step::Ready(own, _) if super::prepared::same_columns(own.columns.as_deref(), shape.columns.as_deref()));

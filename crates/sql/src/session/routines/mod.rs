@@ -3,7 +3,7 @@
 //! `serving` answers the calls of a statement. Each call gets a `frame`. Its `machine` has the variables and runs the body's `code`,
 //! but for the `steps` that need the session. The `statements` in it are planned when they first run, kept for the session, and then run like a client's.
 //!
-//! **Guarantee:** a statement can be dropped at any await, as a cancel request does. Whatever a call has moved or changed in the
+//! **Guarantee:** a statement can be dropped at any await outside of a commit, as a cancel request does. Whatever a call has moved or changed in the
 //! session (the transaction, settings, savepoints) is put back by the `Drop` of the value that moved it.
 
 mod assign;

@@ -225,6 +225,7 @@ impl<'s> Frame<'s> {
             false => session.abort(),
         }
         session.begin(BlockState::Implicit);
+        session.renew_transaction_limit();
         session.set_transaction_time(session.instance.env.clock.wall_micros());
         modes.map_or(Ok(()), |modes| session.apply_modes(modes))?;
         self.leave_statement();
