@@ -51,6 +51,8 @@ pub struct DdlContext<'a> {
     pub jobs: Option<Vec<Job>>,
     /// The statement has dropped something with CASCADE: policies that needed it go at its end.
     pub cascades: bool,
+    /// The statement gives something a new name. The texts that it writes are old ones, whose calls keep their meaning.
+    pub renames: bool,
 }
 
 impl DdlContext<'_> {

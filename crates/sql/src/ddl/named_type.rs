@@ -208,6 +208,7 @@ async fn rename_label(
     old: &str,
     new: &str,
 ) -> Result<&'static str> {
+    d.renames = true;
     let oid = named.oid;
     let label = Relabel { of: oid, old, new };
     let tables = d.catalog.tables(named.database);

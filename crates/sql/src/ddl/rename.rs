@@ -13,6 +13,7 @@ pub(super) async fn rename_column(
     old: &str,
     new: String,
 ) -> Result<()> {
+    d.renames = true;
     let position = table.column_position(old).ok_or_else(|| {
         Error::new(
             SqlState::UNDEFINED_COLUMN,
@@ -84,6 +85,7 @@ pub(super) async fn rename_view_column(
     old: &str,
     new: &str,
 ) -> Result<()> {
+    d.renames = true;
     let mut view = (*d.lock_view(view).await?).clone();
     d.must_own(view.owner, "view", &view.name)?;
     let position = |wanted: &str| view.columns.iter().position(|(name, _)| name == wanted);

@@ -90,6 +90,8 @@ pub(super) async fn relation_moved(
     old: [&str; 2],
     new: [&str; 2],
 ) -> Result<()> {
+    // An index also gets a new name when it becomes a constraint's, beside other changes.
+    d.renames |= d.catalog.table_of_index(relation).is_none();
     for view in views_over(d, relation) {
         let view = d.lock_view(view.oid).await?;
         let mut query = syntax::query(&view.query)?;
@@ -101,6 +103,7 @@ pub(super) async fn relation_moved(
 
 /// Before a function is renamed: what views call after it gets that name as an alias. A dump would give it the new one.
 pub(super) async fn keep_names_after(d: &mut DdlContext<'_>, function: ObjectId) -> Result<()> {
+    d.renames = true;
     let calling = Vec::from_iter(
         (d.catalog.views(d.database))
             .filter(|it| mentions(&it.query, function))

@@ -125,6 +125,7 @@ impl Session {
             is_alone,
             jobs: is_alone.then(Vec::new),
             cascades: false,
+            renames: false,
         };
         let result = match serving.server.run(run(&mut d)).await {
             Ok(value) => Box::pin(completed(&mut d)).await.map(|it| (value, it)),

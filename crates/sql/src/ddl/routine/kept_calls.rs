@@ -17,21 +17,23 @@ use types::{Error, Result};
 /// Binds the calls in all texts of a descriptor that is about to be written.
 pub(in crate::ddl) fn bind(d: &DdlContext<'_>, descriptor: &mut Descriptor) -> Result<()> {
     let has_lesser = !d.catalog.lesser_objects(d.database).is_empty();
-    if d.catalog.routines(d.database).next().is_none() && !has_lesser {
+    if d.catalog.routines(d.database).next().is_none() && !has_lesser || d.renames {
         return Ok(());
     }
-    let before = d
-        .catalog
-        .descriptor(crate::catalog::descriptor_oid(descriptor));
     // Bound once more, a call of a built-in function could come to mean a newer routine.
-    let known: Vec<String> = before.map_or_else(Vec::new, |mut it| {
-        let query = query_of(&mut it).map(std::mem::take);
-        expressions(&mut it)
-            .into_iter()
-            .map(std::mem::take)
-            .chain(query)
-            .collect()
-    });
+    let mut sources = vec![crate::catalog::descriptor_oid(descriptor)];
+    if let Descriptor::Table(table) = &*descriptor {
+        sources.extend(&table.inheritance.parents);
+        sources.extend(table.partition.as_ref().map(|it| it.parent));
+    }
+    let mut known: Vec<String> = Vec::new();
+    for mut source in sources
+        .into_iter()
+        .filter_map(|it| d.catalog.descriptor(it))
+    {
+        known.extend(query_of(&mut source).map(std::mem::take));
+        known.extend(expressions(&mut source).into_iter().map(std::mem::take));
+    }
     let is_new = |text: &String| (has_lesser || text.contains('(')) && !known.contains(text);
     each_text(d, descriptor, &is_new, &mut |_, calls| {
         calls.must_be_bound()
