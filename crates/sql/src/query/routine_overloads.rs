@@ -17,6 +17,25 @@ use std::sync::Arc;
 use types::routine::{Mode, RoutineKind};
 use types::{Error, Result, SqlState, SqlType};
 
+/// These are syntax. A routine with such a name is called in quotes or with its schema.
+const KEYWORDS: [&str; 15] = [
+    "coalesce",
+    "current_catalog",
+    "current_date",
+    "current_role",
+    "current_time",
+    "current_timestamp",
+    "current_user",
+    "greatest",
+    "least",
+    "localtime",
+    "localtimestamp",
+    "nullif",
+    "row",
+    "session_user",
+    "user",
+];
+
 /// A call whose routine is chosen.
 pub(super) struct Resolved {
     pub callee: Callee,
@@ -47,10 +66,9 @@ impl Binder<'_> {
         let [schema @ .., name] = full.as_slice() else {
             return Ok(None);
         };
-        // These are syntax. A routine with such a name is called in quotes or with its schema.
         if let [ast::ObjectNamePart::Identifier(word)] = &written.0[..]
             && word.quote_style.is_none()
-            && ["coalesce", "nullif", "greatest", "least", "row"].contains(&name.as_str())
+            && KEYWORDS.contains(&name.as_str())
         {
             return Ok(None);
         }
@@ -92,7 +110,8 @@ impl Binder<'_> {
             true => planner.registry.overloads(name).to_vec(),
             false => Vec::new(),
         };
-        let built_in = overloads.len();
+        let mut built_in = overloads.len();
+        routines.sort_by_key(|it| !self.hides_built_in(written, it));
         let mut fitting: Vec<_> = routines
             .iter()
             .filter_map(|it| Some((it, places(it, &passed)?)))
@@ -109,11 +128,14 @@ impl Binder<'_> {
                 self.wanted(parameter.type_oid, is_element(parameter, how), &inputs)
             });
             let arguments = wanted.collect::<Result<Vec<_>>>()?;
-            match overloads
-                .iter()
-                .position(|it| it.arguments == arguments)
-                .map(|at| at.checked_sub(built_in))
+            let mut same = overloads.iter().position(|it| it.arguments == arguments);
+            if let Some(hidden) =
+                same.take_if(|at| *at < built_in && self.hides_built_in(written, routine))
             {
+                overloads.remove(hidden);
+                built_in -= 1;
+            }
+            match same.map(|at| at.checked_sub(built_in)) {
                 Some(None) => {}
                 Some(Some(earlier)) => {
                     let (other, _, is_ambiguous) = &mut candidates[earlier];

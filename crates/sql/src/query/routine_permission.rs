@@ -43,13 +43,11 @@ pub(crate) fn mark_bound(catalog: &Catalog, database: ObjectId, call: &mut ast::
     };
     let folded = super::names::fold(name);
     let is_trusted = |role| catalog.role(role).is_some_and(|role| role.superuser);
-    if super::type_names::kept_id(&folded).is_some() {
-        name.span.start.line = BOUND_LINE;
-    } else if catalog
-        .routines(database)
-        .any(|it| it.name == folded && !is_trusted(it.owner))
-    {
+    let namesakes = || catalog.routines(database).filter(|it| it.name == folded);
+    if namesakes().any(|it| !is_trusted(it.owner)) {
         *call = vec![ast::Ident::new("pg_catalog"), name.clone()].into();
+    } else if super::type_names::kept_id(&folded).is_some() || namesakes().next().is_some() {
+        name.span.start.line = BOUND_LINE;
     }
 }
 
@@ -93,6 +91,28 @@ impl<'a> Planner<'a> {
 }
 
 impl<'p> Binder<'p> {
+    /// Whether the search path has the schema before `pg_catalog`, which comes first unless it is named.
+    pub(super) fn precedes_system_schema(&self, schema: ObjectId) -> bool {
+        let path = &self.planner.settings.search_path;
+        let end = path.iter().position(|it| it == "pg_catalog").unwrap_or(0);
+        let own = self.planner.catalog.schema(schema);
+        own.is_some_and(|own| path[..end].contains(&own.name))
+    }
+
+    /// Whether the routine takes the place of a built-in one with its parameters. In a text of the catalog's it has its id if it does.
+    pub(super) fn hides_built_in(&self, written: &ast::ObjectName, routine: &Routine) -> bool {
+        let [ast::ObjectNamePart::Identifier(name)] = &written.0[..] else {
+            return false;
+        };
+        let around = &self.planner.surrounding;
+        self.precedes_system_schema(routine.schema)
+            && routine.language != Language::Internal
+            && ![BOUND_LINE, AUTHOR_LINE].contains(&name.span.start.line)
+            && !self.is_in_view_or_policy()
+            && !around.is_stored
+            && (around.is_unchecked || self.planner.standard_body().is_none())
+    }
+
     pub(super) fn visible_routines(
         &self,
         written: &ast::ObjectName,

@@ -192,7 +192,7 @@ impl<'p> Binder<'p> {
         mut overloads: Vec<ScalarFunction>,
         types: &[SqlType],
     ) -> Result<Option<UserOperator<'p>>> {
-        let (built_in, mut candidates) = (overloads.len(), Vec::new());
+        let (mut built_in, mut candidates) = (overloads.len(), Vec::new());
         for own in named {
             let signature = own.signature();
             if Polymorphic::of(signature.iter().copied().zip(types.iter().cloned())).is_none() {
@@ -202,6 +202,14 @@ impl<'p> Binder<'p> {
                 .iter()
                 .map(|oid| self.wanted(*oid, false, &signature));
             let arguments = wanted.collect::<Result<Vec<_>>>()?;
+            let hidden = (overloads[..built_in].iter()).position(|it| it.arguments == arguments);
+            if let Some(hidden) = hidden
+                && self.precedes_system_schema(own.schema)
+                && self.planner.surrounding.rule_owner.is_none()
+            {
+                overloads.remove(hidden);
+                built_in -= 1;
+            }
             if overloads.iter().all(|it| it.arguments != arguments) {
                 overloads.push(taking(arguments));
                 candidates.push(*own);
