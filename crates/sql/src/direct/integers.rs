@@ -1,6 +1,7 @@
 //! Arithmetic and comparisons of integers without datums in between: the bulk of what loops and conditions compute.
 
 use super::Scalar;
+use super::scalar_eval::pass_over;
 use crate::context::StatementContext;
 use crate::functions::{ArgType, ScalarFunction};
 use types::{Datum, Error, Result, SqlType};
@@ -101,6 +102,7 @@ impl Scalar {
                 arguments,
             } => {
                 let Some(left) = arguments[0].eval_integer(row, params, ctx)? else {
+                    pass_over(&arguments[0], &arguments[1..], row, params, ctx)?;
                     return Ok(None);
                 };
                 let Some(right) = arguments[1].eval_integer(row, params, ctx)? else {

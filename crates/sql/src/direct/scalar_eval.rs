@@ -353,7 +353,24 @@ pub(crate) fn copy(place: &mut Datum, value: &Datum) {
     }
 }
 
-/// A strict function's arguments are evaluated up to the first that is NULL.
+/// The arguments of a strict function behind one that is NULL. Their values do not matter, but what they do does. PostgreSQL
+/// drops a call with a constant NULL when it plans.
+#[inline(never)]
+pub(super) fn pass_over(
+    null: &Scalar,
+    rest: &[Scalar],
+    row: &[Datum],
+    params: &[Datum],
+    ctx: &StatementContext,
+) -> Result<()> {
+    if !matches!(null, Scalar::Constant(_)) {
+        for argument in rest.iter().filter(|it| it.is_volatile()) {
+            argument.eval(row, params, ctx)?;
+        }
+    }
+    Ok(())
+}
+
 #[inline]
 fn call(
     function: &ScalarFunction,
@@ -382,7 +399,7 @@ fn call(
             let mut values = [Datum::Null, Datum::Null];
             first.eval_into(&mut values[0], row, params, ctx)?;
             if ends(&values[0]) {
-                return Ok(Datum::Null);
+                return pass_over(first, &arguments[1..], row, params, ctx).map(|()| Datum::Null);
             }
             second.eval_into(&mut values[1], row, params, ctx)?;
             match ends(&values[1]) {
@@ -395,7 +412,8 @@ fn call(
             for argument in arguments {
                 values.push(argument.eval(row, params, ctx)?);
                 if values.last().is_some_and(ends) {
-                    return Ok(Datum::Null);
+                    let rest = &arguments[values.len()..];
+                    return pass_over(argument, rest, row, params, ctx).map(|()| Datum::Null);
                 }
             }
             function.call(ctx, &values)
