@@ -16,6 +16,10 @@ pub(super) fn register(registry: &mut Registry) {
         "is_normalized(text, text) bool",
         typed!(|text: &str, form: &str| normalized(text, form)? == text),
     );
+    d.strict(
+        "is_normalized(text) bool",
+        typed!(|text: &str| unicode_normalization::is_nfc(text)),
+    );
 }
 
 fn normalized(text: &str, form: &str) -> Result<String> {

@@ -111,15 +111,19 @@ impl Binder<'_> {
                     ));
                 }
                 ast::AccessExpr::Dot(ast::Expr::Identifier(field)) => {
-                    match self.field(value, &fold(field)) {
-                        Err(error) if error.state == SqlState::UNDEFINED_COLUMN => {
+                    let name = fold(field);
+                    match self.field(value.clone(), &name) {
+                        Ok(found) => found,
+                        // `(x).f` is also `f(x)`.
+                        Err(error) => {
                             let before = &chain[..chain.len() - steps.len() - 1];
                             let before: String = before.iter().map(ToString::to_string).collect();
-                            let call =
-                                self.computed_column(&format!("{root}{before}"), field, site);
-                            call?.ok_or(error)?
+                            match self.computed_column(&format!("{root}{before}"), field, site)? {
+                                Some(call) => call,
+                                None if value.ty.is_record() => return Err(error),
+                                None => self.call(&name, vec![value]).map_err(|_| error)?,
+                            }
                         }
-                        found => found?,
                     }
                 }
                 // Outside of a list, `(r).*` is the record.

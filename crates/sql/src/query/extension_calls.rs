@@ -128,9 +128,9 @@ impl Binder<'_> {
             };
             bound.push(self.expr(argument, site)?);
         }
-        // The name of its type, called with a literal, is a cast.
+        // The name of its type, called with a literal or a string, is a cast.
         if let ([only], Some(kind)) = (&bound[..], types::packed::Kind::by_name(name))
-            && only.is_unknown()
+            && (only.is_unknown() || only.ty.is_string())
         {
             let value = self.coerce(only.clone(), &kind.sql_type(), true)?;
             return Ok(Some((value, false)));

@@ -1,10 +1,10 @@
-//! `mood('happy')`: the name of a user's type, called with one value, is a cast (PostgreSQL's manual, section 4.2.9).
+//! `mood('happy')`: the name of a user's or an extension's type, called with one value, is a cast (PostgreSQL's manual, section 4.2.9).
 
 use super::binder::{Binder, unnested};
 use super::expressions::Site;
 use super::names::object_name;
 use super::scope::Typed;
-use super::type_names::kept_id;
+use super::type_names::kept_parts;
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{NamedType, ObjectId};
 use crate::functions::Registry;
@@ -34,13 +34,15 @@ pub(crate) fn called_type<'c>(
     if !is_plain || schema.is_none() && is_built_in(&name) {
         return None;
     }
-    let found = match kept_id(&name) {
-        Some(oid) => catalog.named_type(oid).cloned(),
+    let found = match kept_parts(&name) {
+        Some((name, oid)) => match catalog.extension(oid) {
+            Some(extension) => extension.type_named(name),
+            None => catalog.named_type(oid).cloned(),
+        },
         None => catalog.resolve_type(database, search_path, schema.as_deref(), &name),
     }?;
     let is_composite = found.domain.is_none() && matches!(found.sql_type, SqlType::Composite(_));
-    let is_own = found.database == database && catalog.extension(found.oid).is_none();
-    (is_own && !is_composite).then_some((found, value))
+    (found.database == database && !is_composite).then_some((found, value))
 }
 
 /// Whether a call of a type's name may mean this cast. No row becomes a string that way: `name(t)` is the column `t.name`.
