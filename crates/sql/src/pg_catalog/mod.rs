@@ -44,6 +44,7 @@ mod type_usage;
 mod usage;
 mod user_types;
 pub mod value;
+mod view_query;
 
 use crate::context::StatementContext;
 use crate::streams::views as streams;

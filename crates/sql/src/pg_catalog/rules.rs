@@ -125,11 +125,17 @@ pub(super) fn dependencies(ctx: &StatementContext, out: &mut RowBuilder) -> Resu
 
 /// A view's query as all catalogs show it, between a blank and a semicolon.
 pub fn view_text(ctx: &StatementContext, view: &View) -> String {
+    view_text_as(ctx, view, false)
+}
+
+/// The same, if `pretty` with parentheses only where they are needed.
+pub fn view_text_as(ctx: &StatementContext, view: &View, pretty: bool) -> String {
     let qualified = Qualifier::new(ctx).and_then(|it| it.view(view));
     let query = qualified.as_ref().unwrap_or(&view.query);
     let hiding = without_later_columns(&ctx.catalog, view, query);
     let query = with_short_names(ctx, hiding.as_ref().unwrap_or(query), syntax::query);
-    let query = syntax::readable(&query);
+    let normal = super::view_query::normalized(ctx, &query, pretty);
+    let query = syntax::readable(normal.as_deref().unwrap_or(&query));
     with_types(ctx, &format!(" {query};"))
 }
 

@@ -5,7 +5,7 @@ use super::*;
 use crate::ddl::short_names::with_short_names;
 use crate::dml::updatable;
 use crate::pg_catalog::extension_names::Qualifier;
-use crate::pg_catalog::rules::view_text;
+use crate::pg_catalog::rules::view_text_as;
 use crate::pg_catalog::{expression_text, with_types};
 use types::routine::Event;
 
@@ -64,7 +64,7 @@ pub(super) fn definitions(to: &mut Register<'_>) {
             let view =
                 ctx.catalog
                     .require(database(ctx), &search_path(ctx), schema.as_deref(), &name)?;
-            view_definition(ctx, &[Datum::Oid(view.oid())])
+            view_definition(ctx, &[Datum::Oid(view.oid()), Datum::Bool(is_pretty(args))])
         });
     }
     to.add("pg_get_viewdef", &[Oid, Bool], Text, view_definition);
@@ -225,7 +225,9 @@ fn index_definition(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
 
 fn view_definition(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
     let view = ctx.catalog.stored_query(object_at(ctx, args, 0)?);
-    Ok(view.map_or(Datum::Null, |it| text(&view_text(ctx, it))))
+    // A column at which to wrap lines implies it.
+    let pretty = is_pretty(args) || matches!(args, [_, Datum::Int4(_)]);
+    Ok(view.map_or(Datum::Null, |it| text(&view_text_as(ctx, it, pretty))))
 }
 
 /// `pg_get_serial_sequence(table, column)`: the first is read as SQL, the second as it is.
