@@ -20,6 +20,7 @@ use membership::liveness;
 use membership::service::Intent;
 use shard::{LocalShards, read_leases};
 use sharding::ShardDescriptor;
+use sharding::shard_map::FIRST_SHARD;
 use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::Arc;
@@ -336,6 +337,21 @@ impl Store {
     pub fn descriptors(&self) -> Vec<ShardDescriptor> {
         let replicas = self.shards.replicas.all().into_iter();
         replicas.map(|it| (*it.descriptor()).clone()).collect()
+    }
+
+    /// Whether enough voters of the system shard are among this store and the `connected` ones: no client can log in otherwise.
+    /// That is a majority. Without a replica of its own the store may know former voters, so then one is enough.
+    pub fn reaches_system_shard(&self, connected: &BTreeSet<StoreId>) -> bool {
+        let own = self.shards.replicas.get(FIRST_SHARD);
+        let own = own.map(|replica| replica.descriptor());
+        let router = self.router();
+        let shard = own.as_deref().unwrap_or(router.map().lookup(&[]));
+        let voters = shard.replicas.iter().filter(|it| !it.learner);
+        let (reached, lost): (Vec<_>, Vec<_>) = voters
+            .map(|it| it.store)
+            .partition(|it| *it == self.identity().store || connected.contains(it));
+        let needed = if own.is_some() { lost.len() + 1 } else { 1 };
+        lost.is_empty() || reached.len() >= needed
     }
 
     /// How many leases this store holds whose time is not over.

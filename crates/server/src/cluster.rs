@@ -85,6 +85,12 @@ impl ClusterNode {
         node_list_of(me, Arc::clone(&self.directory), Arc::clone(&self.ears))
     }
 
+    /// Tells whether the node is [cut off](Store::reaches_system_shard) at that moment.
+    pub fn is_cut_off(&self) -> impl Fn() -> bool + use<> {
+        let (store, ears) = (Arc::downgrade(&self.store), Arc::clone(&self.ears));
+        move || (store.upgrade()).is_some_and(|it| !it.reaches_system_shard(&ears.connected()))
+    }
+
     /// Tells the others how this node is doing for as long as it lives: every now and then, and at once that it
     /// drains.
     pub fn tell_facts(&self, instance: Weak<Instance>) {

@@ -11,7 +11,7 @@
 
 mod initial_password;
 
-use crate::cluster::{self, ClusterNode, Doubtful, Listening};
+use crate::cluster::{self, ClusterNode, Listening};
 use crate::cluster_actions::Actions;
 use crate::cluster_views::ClusterViews;
 use crate::compute::{self, Compute};
@@ -253,7 +253,7 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
     }
     tokio::spawn(node.doubt.clone().say());
     let http = http_listener.map(|listener| {
-        let ready = readiness(&store, node.doubt.clone(), phases.clone());
+        let ready = readiness(&node, phases.clone());
         let pages = Pages {
             prometheus,
             process: ProcessMetrics::new(started),
@@ -564,8 +564,9 @@ fn more_metrics(instance: &Arc<Instance>, expiries: Expiries) -> MoreMetrics {
     })
 }
 
-fn readiness(store: &Arc<Store>, doubt: Doubtful, phase: watch::Receiver<Phase>) -> Readiness {
-    let (failed, store) = (store.failed(), Arc::downgrade(store));
+fn readiness(node: &ClusterNode, phase: watch::Receiver<Phase>) -> Readiness {
+    let (failed, store) = (node.store.failed(), Arc::downgrade(&node.store));
+    let (doubt, is_cut_off) = (node.doubt.clone(), node.is_cut_off());
     Arc::new(move || {
         if let Some(error) = &*failed.borrow() {
             return Err(error.to_string());
@@ -574,6 +575,9 @@ fn readiness(store: &Arc<Store>, doubt: Doubtful, phase: watch::Receiver<Phase>)
             return Err(why);
         }
         match *phase.borrow() {
+            Phase::Serving if is_cut_off() => {
+                Err("it reaches no majority of the cluster".to_string())
+            }
             Phase::Serving if store.upgrade().is_some_and(|store| store.is_disk_full()) => {
                 Ok(cluster::FULL_DISK)
             }

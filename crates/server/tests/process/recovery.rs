@@ -52,7 +52,13 @@ async fn one_node_of_three_becomes_a_cluster_that_only_new_nodes_join() {
         // The commit's timestamp may have been ahead of the wall clock.
         (seconds * 1000.0 > (millis + 1000) as f64).then_some(())
     });
+    eventually("a ready node", || {
+        (first.get("/ready").1 == "ready\n").then_some(())
+    });
     drop(others);
+    eventually("a node that says why it is not ready", || {
+        first.get("/ready").1.contains("no majority").then_some(())
+    });
     recover(place, &["--yes"], false, "Stop the node first");
     first.stop();
 
