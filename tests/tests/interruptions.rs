@@ -1,6 +1,7 @@
 //! Errors, cancel requests, time limits and second tries at awkward moments: the client is told what has become of its changes.
 
 use crate::gateways::{Client, World};
+use crate::stage::Stage;
 use futures::future::BoxFuture;
 use sql::cancel::CancelReason;
 use sql::dblink::{Destination, Link, Reply};
@@ -94,17 +95,15 @@ async fn a_procedure_that_is_canceled_while_it_commits_leaves_nothing_of_its_tra
     world.end().await;
 }
 
-#[tokio::test]
-async fn each_transaction_of_a_procedure_has_its_own_time() {
-    let world = World::new().await;
-    let mut client = world.client(0).await;
-    client.ok("SET transaction_timeout = '3s'").await;
-    let longer = "DO $$ BEGIN FOR i IN 1..32 LOOP PERFORM pg_sleep(0.1); COMMIT; END LOOP; END $$";
-    client.ok(longer).await;
-    client.ok("SET transaction_timeout = 50").await;
-    let stuck = "DO $$ BEGIN COMMIT; PERFORM pg_sleep(60); END $$";
-    assert_eq!(client.fails(stuck).await, "25P04");
-    world.end().await;
+#[test]
+fn each_transaction_of_a_procedure_has_its_own_time() {
+    let mut stage = Stage::new(1, 1);
+    stage.ok(0, "SET transaction_timeout = '1s'");
+    let longer = "DO $$ BEGIN FOR i IN 1..4 LOOP PERFORM pg_sleep(0.6); COMMIT; END LOOP; END $$";
+    stage.ok(0, longer);
+    let stuck = "DO $$ BEGIN COMMIT; PERFORM pg_sleep(2); END $$";
+    let ended = stage.act(0, stuck).expect("it waits for no lock");
+    assert_eq!(ended.unwrap_err().state.as_str(), "25P04");
 }
 
 #[tokio::test]
@@ -153,6 +152,7 @@ async fn a_statement_is_not_tried_again_after_what_no_rollback_undoes() {
         ("PERFORM pg_advisory_lock(1)", false),
         ("PERFORM pg_try_advisory_lock(1)", false),
         ("PERFORM pg_advisory_unlock(1)", false),
+        ("PERFORM pg_advisory_unlock(2)", true),
         ("MOVE c", false),
     ] {
         client

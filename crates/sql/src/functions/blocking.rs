@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use txn::Holder::{self, Session, Transaction};
+use txn::WaitPolicy;
 use txn::kv::Key;
-use txn::{AdvisoryLocks, WaitPolicy};
 use types::{Datum, Error, MaybeReady, Result, SqlState};
 
 /// The longest sleep, in seconds: a century, which no clock overflows on.
@@ -92,7 +92,8 @@ pub(super) fn register(registry: &mut Registry) {
         ctx, args, Shared
     ));
     d.strict("pg_advisory_unlock_all() void", |ctx, _| {
-        locks(ctx, Session)?.unlock_all();
+        ctx.effects.advisory_locks()?.unlock_all();
+        on_change(ctx, Session)();
         Ok(Datum::void())
     });
     d.strict("pg_sleep(float8) void", |ctx, args| {
@@ -125,37 +126,47 @@ impl Drop for ShownSleep {
     }
 }
 
-/// The locks, to change them. No rollback undoes that for those of the session, and a second try would count them twice.
-fn locks(ctx: &StatementContext, holder: Holder) -> Result<Arc<AdvisoryLocks>> {
-    if holder == Session
-        && let Ok((_, session)) = ctx.effects.session()
-    {
-        session.is_unrepeatable.store(true, Relaxed);
+/// What to call once locks of `holder` have changed. No rollback undoes that for those of the session, and a second try of the
+/// statement would count them twice.
+fn on_change(ctx: &StatementContext, holder: Holder) -> impl FnOnce() + use<> {
+    let session = ctx.effects.session().ok().filter(|_| holder == Session);
+    let session = session.map(|(_, shared)| shared);
+    move || {
+        if let Some(session) = session {
+            session.is_unrepeatable.store(true, Relaxed);
+        }
     }
-    ctx.effects.advisory_locks()
 }
 
 fn lock(ctx: &StatementContext, args: &[Datum], holder: Holder, mode: Mode) -> Result<Datum> {
-    let (locks, key) = (locks(ctx, holder)?, key(ctx, args)?);
-    let policy = ctx.wait_policy();
+    let (locks, key) = (ctx.effects.advisory_locks()?, key(ctx, args)?);
+    let (policy, changed) = (ctx.wait_policy(), on_change(ctx, holder));
     wait(ctx, "pg_advisory_lock", async move {
         locks.lock(key, mode == Exclusive, holder, policy).await?;
+        changed();
         Ok(Datum::void())
     })
 }
 
 fn try_lock(ctx: &StatementContext, args: &[Datum], holder: Holder, mode: Mode) -> Result<Datum> {
-    let (locks, key) = (locks(ctx, holder)?, key(ctx, args)?);
+    let (locks, key) = (ctx.effects.advisory_locks()?, key(ctx, args)?);
+    let changed = on_change(ctx, holder);
     wait(ctx, "pg_try_advisory_lock", async move {
-        let granted = locks.lock(key, mode == Exclusive, holder, WaitPolicy::SkipLocked);
-        granted.await.map(Datum::Bool)
+        let asked = locks.lock(key, mode == Exclusive, holder, WaitPolicy::SkipLocked);
+        let is_granted = asked.await?;
+        if is_granted {
+            changed();
+        }
+        Ok(Datum::Bool(is_granted))
     })
 }
 
 fn unlock(ctx: &StatementContext, args: &[Datum], mode: Mode) -> Result<Datum> {
-    let (locks, key) = (locks(ctx, Session)?, key(ctx, args)?);
+    let (locks, key) = (ctx.effects.advisory_locks()?, key(ctx, args)?);
     let released = locks.unlock(&key, mode == Exclusive);
-    if !released {
+    if released {
+        on_change(ctx, Session)();
+    } else {
         let mode = match mode {
             Exclusive => "ExclusiveLock",
             Shared => "ShareLock",
