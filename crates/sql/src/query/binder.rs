@@ -30,7 +30,7 @@ pub(super) const LONE_CLAUSE: &str = "this expression";
 
 /// Nesting of expressions and queries that analysis follows, in levels. Analysis of one level takes
 /// a few kilobytes of stack, and worker threads have two megabytes.
-pub(super) const MAX_NESTING: usize = 160;
+const MAX_NESTING: usize = 160;
 /// With less stack left, the next level gets a new one. Without optimisation a level takes some 40 KiB.
 const STACK_NEEDED_BYTES: usize = 512 << 10;
 /// The highest parameter number, as in the wire protocol.
@@ -127,7 +127,7 @@ pub(crate) struct Binder<'p> {
     pub(super) bodies: super::routine_bodies::Bodies,
     /// How many BETWEENs have been met, which tells whether one lies within another.
     pub(super) betweens: usize,
-    pub depth: usize,
+    depth: usize,
 }
 
 pub(crate) struct Parts {

@@ -1,67 +1,69 @@
 //! Long chains of `||`, such as those by which dbt makes a key of all columns of a table.
 //!
 //! A chain leans to the left, and is as deep as it is long. But texts can be joined in any grouping, so a long chain of them
-//! becomes a tree whose depth grows with the logarithm of its length.
+//! becomes a tree whose depth grows with the logarithm of its length. A long chain of anything else is too deep (54001).
 
-use super::binder::{Binder, MAX_NESTING, too_deep};
+use super::binder::{Binder, too_deep};
 use super::expressions::Site;
 use super::scope::Typed;
 use sqlparser::ast::{BinaryOperator, Expr};
 use types::packed::ltree::LTREE;
 use types::{Result, SqlType};
 
-/// A chain of up to so many operators is bound as it is written.
-const MAX_PLAIN_LINKS: usize = 100;
+/// A chain of up to so many operators is bound as it is written. That leaves some levels for its operands and the query around it.
+const MAX_PLAIN_LINKS: usize = 128;
+const CONCAT: BinaryOperator = BinaryOperator::StringConcat;
 
-/// The operands of each `||` down the left side of an expression, from the last operator to the first.
-fn links<'e>(left: &'e Expr, right: &'e Expr) -> impl Iterator<Item = (&'e Expr, &'e Expr)> {
-    std::iter::successors(Some((left, right)), |(left, _)| match left {
-        Expr::BinaryOp {
-            left,
-            op: BinaryOperator::StringConcat,
-            right,
-        } => Some((&**left, &**right)),
+/// An operand, and all that stands in front of it.
+pub(super) type Link<'e> = (Option<&'e Expr>, &'e Expr);
+
+/// The operands of `left op right`, if that is a long chain. The first two count as one, whose type tells what is joined.
+pub(super) fn long_chain<'e>(
+    left: &'e Expr,
+    op: &BinaryOperator,
+    right: &'e Expr,
+) -> Option<Vec<Link<'e>>> {
+    let last = (*op == CONCAT).then_some((left, right));
+    let pairs = std::iter::successors(last, |(left, _)| match left {
+        Expr::BinaryOp { left, op, right } if *op == CONCAT => Some((&**left, &**right)),
         _ => None,
-    })
-}
-
-pub(crate) fn is_long_chain(left: &Expr, op: &BinaryOperator, right: &Expr) -> bool {
-    *op == BinaryOperator::StringConcat && links(left, right).nth(MAX_PLAIN_LINKS).is_some()
+    });
+    pairs.clone().nth(MAX_PLAIN_LINKS)?;
+    let mut links = Vec::from_iter(pairs.map(|(left, right)| (Some(left), right)));
+    links.pop();
+    links.push((None, links.last()?.0?));
+    links.reverse();
+    Some(links)
 }
 
 impl Binder<'_> {
-    /// `left || right`, where no user has made such an operator.
-    pub(super) fn long_chain(
+    pub(super) fn joined_by_halves(
         &mut self,
-        left: &Expr,
-        right: &Expr,
+        links: &[Link<'_>],
         site: &Site<'_>,
     ) -> Result<Typed> {
-        let mut links = Vec::from_iter(links(left, right));
-        let (first, second) = links.pop().expect("a chain has an operator");
-        let (first, second) = (self.expr(first, site)?, self.expr(second, site)?);
-        let start = self.operator("||", first, second)?;
-        let rest = links.into_iter().rev().map(|(_, it)| self.expr(it, site));
-        let rest = rest.collect::<Result<Vec<_>>>()?;
-        let keeps_text = |it: &Typed| !it.ty.is_array() && !LTREE.is(&it.ty);
-        if start.ty.uncollated().is_string() && rest.iter().all(keeps_text) {
-            let texts = [start].into_iter().chain(rest);
-            let texts = texts.map(|it| self.coerce(it, &SqlType::Text, true));
-            let texts = texts.collect::<Result<_>>()?;
-            return self.joined_by_halves(texts);
+        if let [link] = links {
+            return self.text_of_link(*link, site);
         }
-        if self.depth + rest.len() >= MAX_NESTING {
-            return Err(too_deep());
-        }
-        (rest.into_iter()).try_fold(start, |all, next| self.operator("||", all, next))
+        self.deeper(|binder| {
+            let (front, back) = links.split_at(links.len() / 2);
+            let front = binder.joined_by_halves(front, site)?;
+            let back = binder.joined_by_halves(back, site)?;
+            binder.operator("||", front, back)
+        })
     }
 
-    fn joined_by_halves(&mut self, mut texts: Vec<Typed>) -> Result<Typed> {
-        if texts.len() == 1 {
-            return Ok(texts.remove(0));
+    fn text_of_link(&mut self, (before, operand): Link<'_>, site: &Site<'_>) -> Result<Typed> {
+        let value = self.expr(operand, site)?;
+        let (written, types) = ((before, &CONCAT, operand), [&SqlType::Text, &value.ty]);
+        let joins_texts = match before {
+            None => value.ty.uncollated().is_string(),
+            Some(_) if value.ty.is_array() || LTREE.is(&value.ty) => false,
+            Some(_) => self.written_operator(written, &types)?.is_none(),
+        };
+        match joins_texts {
+            true => self.coerce(value, &SqlType::Text, true),
+            false => Err(too_deep()),
         }
-        let back = texts.split_off(texts.len() / 2);
-        let (front, back) = (self.joined_by_halves(texts)?, self.joined_by_halves(back)?);
-        self.operator("||", front, back)
     }
 }

@@ -58,7 +58,7 @@ pub mod columns;
 pub mod common_rows;
 pub(crate) mod comparisons;
 mod computed_keys;
-pub(crate) mod concatenation;
+mod concatenation;
 mod constant_arrays;
 mod constant_rows;
 mod copied_terms;

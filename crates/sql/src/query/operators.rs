@@ -42,10 +42,8 @@ impl<'p> Binder<'p> {
         {
             return self.overlaps(left, right, site);
         }
-        if super::concatenation::is_long_chain(left, op, right)
-            && self.lesser.iter().all(|it| it.name != "||")
-        {
-            return self.long_chain(left, right, site);
+        if let Some(links) = super::concatenation::long_chain(left, op, right) {
+            return self.joined_by_halves(&links, site);
         }
         let written = (Some(left), op, right);
         let (left, right) = (self.expr(left, site)?, self.expr(right, site)?);

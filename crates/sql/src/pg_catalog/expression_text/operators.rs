@@ -8,6 +8,17 @@ use sqlparser::ast::{BinaryOperator, Expr, UnaryOperator, Value};
 use std::ops::ControlFlow;
 use types::SqlType;
 
+/// Of a chain such as `a + b + …`. With parentheses around each link, a longer one might be too deep to be read again.
+const MAX_SHOWN_LINKS: usize = 64;
+
+fn is_long_chain(left: &Expr) -> bool {
+    let mut operands = std::iter::successors(Some(left), |it| match it {
+        Expr::BinaryOp { left, .. } => Some(&**left),
+        _ => None,
+    });
+    operands.nth(MAX_SHOWN_LINKS).is_some()
+}
+
 impl Writer<'_> {
     pub(super) fn distinct(&self, left: &Expr, right: &Expr) -> Option<Part> {
         let (left, right, _) = self.operands(self.write(left)?, "=", self.write(right)?);
@@ -118,10 +129,9 @@ impl Writer<'_> {
         right: &Expr,
     ) -> Option<Part> {
         let kind = match operator {
-            // With all its parentheses it could not be read again.
-            _ if crate::query::concatenation::is_long_chain(left, operator, right) => return None,
             BinaryOperator::And => Kind::And,
             BinaryOperator::Or => Kind::Or,
+            _ if is_long_chain(left) => return None,
             BinaryOperator::PGCustomBinaryOperator(parts) if parts.len() == 1 => {
                 return self.operator(left, &parts[0], right);
             }
