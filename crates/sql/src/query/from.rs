@@ -1,14 +1,16 @@
 //! Binding of FROM: items side by side and their joins.
 
 use super::binder::Binder;
+use super::common_rows::reads_working_table;
 use super::errors::from_datafusion;
 use super::expressions::Site;
 use super::from_order;
-use super::in_order::acts_on_pairs;
-
+use super::in_order::{is_volatile, is_volatile_call};
 use super::names::{fold, object_name};
+use super::nested::{free_references, names_any, subquery_in};
 use super::permission::Mark;
 use super::scope::{Scope, Typed, Visible};
+use crate::walk::Walk;
 use datafusion::logical_expr::{Expr, JoinType, LogicalPlan, LogicalPlanBuilder, Operator};
 use sqlparser::ast;
 use types::{Error, Result, SqlState};
@@ -190,7 +192,7 @@ impl Binder<'_> {
         if matches!(kind, JoinType::Left | JoinType::Full) {
             right.plan = self.nullable_side(right.plan, &mut right.names)?;
         }
-        let right = match needs_rows(&right.plan) {
+        let mut right = match needs_rows(&right.plan) {
             Some(_) if kind == JoinType::Left => right,
             Some(_) if kind == JoinType::Inner => lateral_rows(&left_plan, right, false)?,
             _ => right,
@@ -270,9 +272,28 @@ impl Binder<'_> {
             return Ok((plan, names));
         }
         let sides = [&left_plan, &right.plan];
-        if matches!(kind, JoinType::Left | JoinType::Right)
-            && conditions.iter().any(|it| acts_on_pairs(it, sides))
-        {
+        let has_for_pairs = |is_one: fn(&Expr) -> bool| {
+            let reads_both = |part: &Expr| sides.iter().all(|it| names_any(part, it.schema()));
+            let is_for_pairs = |part: &Expr| Ok(is_one(part) && reads_both(part));
+            matches!(kind, JoinType::Left | JoinType::Right)
+                && (conditions.iter()).any(|it| it.exists(is_for_pairs).unwrap_or(false))
+        };
+        // A join cannot wait for such a call or subquery, so the side that may be missing is read for each row of the other.
+        let mut waits = has_for_pairs(is_volatile_call);
+        if waits || has_for_pairs(|it| subquery_in(it).is_some()) {
+            let side = match kind {
+                JoinType::Left => &mut right.plan,
+                _ => &mut left_plan,
+            };
+            if is_volatile(side) {
+                let stands_alone = free_references(side).is_empty() && !reads_working_table(side);
+                match stands_alone && self.acts.is_none() {
+                    true => *side = self.run_once(side.clone())?,
+                    false => waits = false,
+                }
+            }
+        }
+        if waits {
             let condition = super::expressions::balanced(conditions, Operator::And);
             let plan = match kind {
                 JoinType::Left => super::nested::rows_that_meet(left_plan, right.plan, condition),

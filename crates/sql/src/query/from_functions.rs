@@ -12,8 +12,9 @@ use super::in_order::{calls_volatile_routine, has_blocking_call};
 use super::names::fold;
 use super::scope::{Relation, Scope, Typed, Visible};
 use super::set_functions::SetColumns;
+use crate::arrow_bridge::sql_type_of;
 use datafusion::common::{Column, TableReference};
-use datafusion::logical_expr::{Expr, JoinType, LogicalPlanBuilder};
+use datafusion::logical_expr::{Expr, JoinType, LogicalPlan, LogicalPlanBuilder};
 use sqlparser::ast;
 use std::sync::Arc;
 use types::{Datum, Error, Result, SqlType};
@@ -251,6 +252,21 @@ impl Binder<'_> {
         LogicalPlanBuilder::from(kept)
             .project(named)
             .map_err(from_datafusion)
+    }
+
+    /// The same for any plan that takes no values from outside. Its columns keep their names.
+    pub(super) fn run_once(&mut self, plan: LogicalPlan) -> Result<LogicalPlan> {
+        let schema = Arc::clone(plan.schema());
+        let internal = |at: usize| format!("once#{at}");
+        let fields = schema.fields().iter();
+        let columns = Vec::from_iter(fields.map(|it| (String::new(), sql_type_of(it))));
+        let numbered = (schema.columns().into_iter().enumerate())
+            .map(|(at, column)| Expr::Column(column).alias(internal(at)));
+        let builder = LogicalPlanBuilder::from(plan).project(numbered);
+        let kept = self.called_once(builder.map_err(from_datafusion)?, &columns, internal)?;
+        let named = (kept.schema().columns().into_iter().zip(schema.columns()))
+            .map(|(kept, own)| Expr::Column(kept).alias_qualified(own.relation, own.name));
+        (kept.project(named).and_then(|it| it.build())).map_err(from_datafusion)
     }
 
     /// The columns of a function of any kind, and whether they are sets.

@@ -169,18 +169,10 @@ pub(super) fn is_volatile_routine(function: &ScalarFunction) -> bool {
     function.callee.is_some() && function.waits() && function.volatility == Volatility::Volatile
 }
 
-/// Whether the condition of a join calls a volatile routine with values of both sides. A join cannot wait for such a call.
-pub(super) fn acts_on_pairs(condition: &Expr, sides: [&LogicalPlan; 2]) -> bool {
-    let is_one = |part: &Expr| {
-        let Expr::ScalarFunction(call) = part else {
-            return Ok(false);
-        };
-        Ok(
-            FunctionUdf::of(&call.func).is_some_and(|it| is_volatile_routine(&it.function))
-                && (sides.iter()).all(|it| super::nested::names_any(part, it.schema())),
-        )
-    };
-    condition.exists(is_one).unwrap_or(false)
+/// Whether the expression itself, not a part of it, is the call of a volatile routine.
+pub(super) fn is_volatile_call(expr: &Expr) -> bool {
+    matches!(expr, Expr::ScalarFunction(call)
+        if FunctionUdf::of(&call.func).is_some_and(|it| is_volatile_routine(&it.function)))
 }
 
 pub(crate) fn calls_volatile_routine(plan: &LogicalPlan) -> bool {
