@@ -149,6 +149,13 @@ pub async fn before_commit(d: &mut DdlContext<'_>, tables: &[Arc<Table>]) -> Res
         if d.catalog.table(table.oid).is_none() {
             continue;
         }
+        if table.on_commit == Some(OnCommit::DeleteRows) {
+            // A foreign key is made between whole tables, and their partitions have settings of their own.
+            let holders = d.catalog.with_ancestors(table);
+            for from in holders.flat_map(|it| d.catalog.referencing_tables(it.oid)) {
+                check_reference(d, from, table)?;
+            }
+        }
         // A dropped table's rows go too: they need not be stored first and cleaned up later.
         rows::delete_all(d, table).await?;
         if table.on_commit == Some(OnCommit::Drop) {
