@@ -125,11 +125,8 @@ impl Catalog {
             Declared::SameAs(variable) => earlier[*variable],
             Declared::ArrayOf(element) => {
                 let used = self.variable_domain(database, path, element, earlier)?;
-                let is_over_array = self.any_type(used.oid)?.sql_type.is_array();
-                (!is_over_array).then_some(DomainUse {
-                    array: true,
-                    ..used
-                })
+                let array = !self.any_type(used.oid)?.sql_type.is_array();
+                Some(DomainUse { array, ..used })
             }
             Declared::Column(name) => {
                 let [schema @ .., relation, column] = name.as_slice() else {
@@ -158,7 +155,10 @@ impl Catalog {
             Declared::Named(name) => in_catalog(name, self, database, path)?,
             Declared::SameAs(variable) => earlier[*variable].clone(),
             Declared::ArrayOf(element) => {
-                SqlType::array_of(self.variable_type(database, path, element, earlier)?)
+                match self.variable_type(database, path, element, earlier)? {
+                    array @ SqlType::Array(_) => array,
+                    element => SqlType::array_of(element),
+                }
             }
             Declared::Column(name) => {
                 let [schema @ .., relation, column] = name.as_slice() else {
