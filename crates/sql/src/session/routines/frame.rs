@@ -24,9 +24,10 @@ use types::{Datum, Error, Result, SqlState, SqlType};
 
 /// Calls within each other. Each takes some ten kilobytes.
 const MAX_DEPTH: usize = 1000;
-/// Stack that a routine may need before it calls the next one, and how much is added when less is left, in bytes.
-const STACK_NEEDED_BYTES: usize = 1 << 20;
-const STACK_ADDED_BYTES: usize = 8 << 20;
+/// Stack that a routine may need before it calls the next one, and how much is added when less is left, in bytes. Its statements may
+/// be as deep as a client's, which have a worker's whole stack: a copy of the highest syntax tree takes 1 MiB, and 5 without optimisation.
+const STACK_NEEDED_BYTES: usize = 6 << 20;
+const STACK_ADDED_BYTES: usize = 16 << 20;
 /// Sets of types for which one polymorphic routine is kept compiled.
 const MAX_VARIANTS: usize = 16;
 /// Fuel of a call up to its first pause. Until then it may be on a thread that answers others.
