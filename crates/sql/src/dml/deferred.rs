@@ -4,6 +4,7 @@ use super::backlog::Backlog;
 use super::prepared::{Incoming, Prepared};
 use super::writer::Writer;
 use super::{Pending, PreparedSet};
+use crate::catalog::Catalog;
 use crate::catalog::descriptor::{ObjectId, Table};
 use crate::context::StatementContext;
 use crate::query::planner::Planner;
@@ -53,7 +54,7 @@ impl DeferredChecks {
     }
 
     /// Whether they must be renewed for a partition that another transaction has attached.
-    pub fn misses_partitions(&self, now: &crate::catalog::Catalog) -> bool {
+    pub fn misses_partitions(&self, now: &Catalog) -> bool {
         self.checks.iter().any(|it| it.0.misses_partitions(now))
     }
 
@@ -99,10 +100,30 @@ pub async fn run_deferred_checks(
     for checks in &checks.checks {
         let (set, pending) = &**checks;
         let mut writer = Writer::new(set, txn, ctx);
+        writer.is_late = true;
         writer.run_checks(pending.clone()).await?;
         left.add(set, writer.deferred);
     }
     Ok(left)
+}
+
+/// Whether the trigger, or a table that the check is about, has been dropped since it was deferred.
+pub(super) fn is_void(check: &Pending, set: &PreparedSet, now: &Catalog) -> bool {
+    let is_gone = |table: ObjectId| now.table(table).is_none();
+    match check {
+        Pending::Trigger { table, trigger, .. } => set.get(*table).is_ok_and(|old| {
+            let oid = old.triggers[*trigger].trigger.oid;
+            (now.table(*table)).is_none_or(|now| now.triggers.iter().all(|it| it.oid != oid))
+        }),
+        Pending::Child { table, key, .. } => set
+            .get(*table)
+            .is_ok_and(|old| is_gone(*table) || is_gone(old.outgoing[*key].key.referenced_table)),
+        Pending::Parent { table, key, .. } => set.get(*table).is_ok_and(|old| {
+            let incoming = &old.incoming[*key];
+            is_gone(incoming.child.oid) || is_gone(incoming.key.referenced_table)
+        }),
+        Pending::Unique { table, .. } => is_gone(*table),
+    }
 }
 
 fn set_for_deletions(planner: &Planner<'_>, table: &Arc<Table>) -> Result<Arc<PreparedSet>> {

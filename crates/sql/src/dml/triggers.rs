@@ -1,7 +1,8 @@
 //! The triggers of a table or view, made ready for a statement.
 
+use crate::catalog::Catalog;
 use crate::catalog::descriptor::{Column, Table, View};
-use crate::catalog::routines::{Enabled, Trigger};
+use crate::catalog::routines::{Enabled, Routine, Trigger};
 use crate::context::StatementContext;
 use crate::direct::Scalar;
 use crate::explain::TriggerTime;
@@ -75,11 +76,7 @@ impl PreparedTrigger {
                         ),
                     )
                 })?;
-                let callee = Callee {
-                    returns: SqlType::Composite(row_type.clone()),
-                    ..Callee::new(planner.catalog, routine, None)?
-                };
-                Function::Routine(Arc::new(callee))
+                Function::Routine(callee_of(planner.catalog, routine, row_type)?)
             }
         };
         if let Some(calls) = planner.surrounding.calls {
@@ -146,6 +143,8 @@ impl PreparedTrigger {
             Function::BuiltIn(own) => return own.fire(&self.trigger, &rows, ctx).inspect(count),
             Function::Routine(callee) => callee,
         };
+        let replaced = self.replaced(callee, ctx)?;
+        let callee = replaced.as_ref().unwrap_or(callee);
         let names = [&self.trigger.new_table, &self.trigger.old_table];
         let tables = names
             .into_iter()
@@ -187,6 +186,8 @@ impl PreparedTrigger {
         let (Function::Routine(callee), false) = (&self.function, has_tables) else {
             return Ok(0);
         };
+        let replaced = self.replaced(callee, ctx)?;
+        let callee = replaced.as_ref().unwrap_or(callee);
         let firing = Firing {
             series,
             ..self.firing(event)
@@ -199,6 +200,14 @@ impl PreparedTrigger {
             }
             _ => Err(Error::internal("a series of calls without its count")),
         }
+    }
+
+    /// The present function of a trigger that may have been deferred, if that is another one by now.
+    fn replaced(&self, callee: &Callee, ctx: &StatementContext) -> Result<Option<Arc<Callee>>> {
+        let now = (self.trigger.deferred).and_then(|_| ctx.catalog.routine(callee.routine.oid));
+        now.filter(|now| !Arc::ptr_eq(now, &callee.routine))
+            .map(|now| callee_of(&ctx.catalog, now, &self.row_type))
+            .transpose()
     }
 
     fn count(&self, timer: Timer<'_>, calls: usize, ctx: &StatementContext) {
@@ -240,6 +249,17 @@ impl PreparedTrigger {
         }
         Ok(())
     }
+}
+
+fn callee_of(
+    catalog: &Catalog,
+    routine: &Arc<Routine>,
+    row_type: &CompositeType,
+) -> Result<Arc<Callee>> {
+    Ok(Arc::new(Callee {
+        returns: SqlType::Composite(row_type.clone()),
+        ..Callee::new(catalog, routine, None)?
+    }))
 }
 
 fn condition(

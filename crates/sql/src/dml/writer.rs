@@ -85,6 +85,8 @@ pub struct Writer<'a> {
     calls_before_series: usize,
     /// Checks that wait for the end of the transaction.
     pub deferred: Backlog<Pending>,
+    /// What is due was deferred by earlier statements.
+    pub(super) is_late: bool,
     /// Those that concern triggers.
     pub events: Vec<Begun>,
     /// Tells whether routines have run statements of their own since it began.
@@ -155,6 +157,7 @@ impl<'a> Writer<'a> {
             orphans: None,
             calls_before_series: 0,
             deferred: Backlog::default(),
+            is_late: false,
             claims: Default::default(),
             entered: BTreeSet::new(),
             first_locks: None,

@@ -15,6 +15,7 @@ use crate::context::StatementContext;
 use crate::dml::DeferredChecks;
 use crate::dml::PreparedSet;
 use crate::dml::backlog::Backlog;
+use crate::dml::deferred::is_void;
 use crate::dml::prepared::Prepared;
 use crate::explain::TriggerTime;
 use std::sync::Arc;
@@ -134,7 +135,10 @@ impl<'a> Writer<'a> {
             false => self.earlier.pop_page()?.into(),
         };
         let is_trigger = |it: &Pending| matches!(it, Pending::Trigger { .. });
-        if self.ctx.is_replica() {
+        if self.is_late {
+            // The replication role counts as it was when the rows were written.
+            (self.in_turn).retain(|it| !is_void(it, self.set, &self.ctx.catalog));
+        } else if self.ctx.is_replica() {
             self.in_turn.retain(is_trigger);
         }
         if self.set.has_regions {
