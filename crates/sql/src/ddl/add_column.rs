@@ -89,12 +89,7 @@ pub(super) async fn fill_column(
         )?;
         rewrite::NewValue::Of(found.expression)
     } else if let Some(text) = d.catalog.default_of(&column) {
-        let found = d.analyser.expression(
-            d.catalog,
-            None,
-            &parse_expression(text)?,
-            Some(&column.sql_type),
-        )?;
+        let found = (d.analyser).kept_expression(d.catalog, None, text, Some(&column.sql_type))?;
         if found.volatility != Volatility::Immutable {
             refuse_computed(old, "a new column with a default that is not constant")?;
         }

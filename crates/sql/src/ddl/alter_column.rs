@@ -9,6 +9,7 @@ use super::rows;
 use super::sequence::owned_sequence;
 use crate::catalog::descriptor::*;
 use crate::catalog::inheritance::Part;
+use crate::ddl::routine::kept_calls::bound_default;
 use sqlparser::ast::{self, AlterColumnOperation, Expr, GeneratedAs, Ident};
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -56,7 +57,8 @@ pub(super) async fn alter_column(
         }
         AlterColumnOperation::SetDefault { value } => {
             refuse_generated(table, column)?;
-            column.default = default_text(d, column, value)?;
+            let default = default_text(d, column, value)?;
+            column.default = default.map(|it| bound_default(d, it)).transpose()?;
         }
         AlterColumnOperation::DropDefault => {
             refuse_generated(table, column)?;

@@ -45,6 +45,17 @@ pub trait Analyser: Send + Sync {
         target: Option<&SqlType>,
     ) -> Result<Analysed>;
 
+    /// The same for a text of the catalog's, whose calls are bound: no search path hides its built-in functions and operators.
+    fn kept_expression(
+        &self,
+        catalog: &Arc<Catalog>,
+        table: Option<&Arc<Table>>,
+        text: &str,
+        target: Option<&SqlType>,
+    ) -> Result<Analysed> {
+        self.expression(catalog, table, &super::parse_expression(text)?, target)
+    }
+
     /// For each reference to a column in a query's plan, its place in the input; `None` for one of an outer query. Texts that
     /// differ in nothing but names mean the same if these are the same.
     fn column_places(

@@ -3,7 +3,6 @@
 
 use super::DdlContext;
 use super::analysis::{Analysed, Analyser, RowExpression};
-use super::constraints::parse_expression;
 use super::new_rows::NewRows;
 use crate::access::Actor;
 use crate::catalog::Catalog;
@@ -143,7 +142,7 @@ impl IndexExpressions {
         index: &Index,
     ) -> Result<Self> {
         let analyse = |text: &str, target: Option<&SqlType>| -> Result<Analysed> {
-            analyser.expression(catalog, Some(table), &parse_expression(text)?, target)
+            analyser.kept_expression(catalog, Some(table), text, target)
         };
         let mut keys = Vec::with_capacity(index.columns.len());
         for column in &index.columns {

@@ -2,7 +2,6 @@
 
 use super::DdlContext;
 use super::analysis::RowExpression;
-use super::constraints::parse_expression;
 use super::rows::Rows;
 use crate::catalog::descriptor::{Check, ForeignKey, ObjectId, Table};
 use crate::context::{ReadView, StatementContext};
@@ -61,10 +60,8 @@ impl Rule {
         constraint: ObjectId,
     ) -> Result<Rule> {
         if let Some(check) = table.checks.iter().find(|known| known.oid == constraint) {
-            let condition = parse_expression(&check.expression)?;
-            let condition =
-                d.analyser
-                    .expression(d.catalog, Some(table), &condition, Some(&SqlType::Bool));
+            let (text, target) = (&check.expression, Some(&SqlType::Bool));
+            let condition = (d.analyser).kept_expression(d.catalog, Some(table), text, target);
             return Ok(Rule::Check(check.clone(), condition?.expression));
         }
         let mut keys = table.foreign_keys.iter();

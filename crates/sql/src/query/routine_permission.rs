@@ -107,6 +107,8 @@ impl<'p> Binder<'p> {
         let around = &self.planner.surrounding;
         self.precedes_system_schema(routine.schema)
             && routine.language != Language::Internal
+            // Defaults keep these without a schema, and `serial` writes one.
+            && !["currval", "nextval", "setval"].contains(&routine.name.as_str())
             && ![BOUND_LINE, AUTHOR_LINE].contains(&name.span.start.line)
             && !self.is_in_view_or_policy()
             && !around.is_stored

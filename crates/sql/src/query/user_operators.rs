@@ -206,6 +206,7 @@ impl<'p> Binder<'p> {
             if let Some(hidden) = hidden
                 && self.precedes_system_schema(own.schema)
                 && self.planner.surrounding.rule_owner.is_none()
+                && !self.planner.surrounding.is_stored
             {
                 overloads.remove(hidden);
                 built_in -= 1;

@@ -5,6 +5,7 @@ use crate::catalog::Catalog;
 use crate::catalog::descriptor::{ObjectId, Table};
 use crate::context::{ExprSettings, StatementContext};
 use crate::ddl::analysis::{Analysed, Analyser, RowExpression};
+use crate::ddl::parse_expression;
 use crate::direct::{Input, Scalar};
 use crate::instance::Instance;
 use crate::query::permission::{ColumnId, Noting};
@@ -76,36 +77,19 @@ impl Analyser for SessionAnalyser {
         expr: &ast::Expr,
         target: Option<&SqlType>,
     ) -> Result<Analysed> {
-        let planner = self.planner(catalog);
-        let (schema, places) = match table {
-            None => (DFSchema::empty(), Vec::new()),
-            Some(table) => {
-                let places = table.live_columns().map(|(place, _)| place).collect();
-                (Planner::table_schema(table, &table.name)?, places)
-            }
-        };
-        let cast = target.map(|sql_type| (sql_type, CastContext::Assignment));
-        let (analysed, sql_type) = planner.typed_scalar(expr, &schema, cast, &mut Vec::new())?;
-        // It keeps its own type where no assignment makes it the wanted one.
-        if let Some(wanted) = target.filter(|wanted| !sql_type.same_base(wanted)) {
-            let (wanted, own) = (wanted.bare_name(), sql_type.bare_name());
-            return Err(Error::new(
-                SqlState::DATATYPE_MISMATCH,
-                format!("expression is of type {own} where type {wanted} is needed"),
-            ));
-        }
-        let input = Input {
-            schema: &schema,
-            places: Some(&places),
-        };
-        let scalar = Scalar::compile(&analysed, &input)
-            .ok_or_else(|| Error::unsupported("a subquery or aggregate in this expression"))?;
-        let volatility = volatility(&analysed);
-        Ok(Analysed {
-            sql_type,
-            volatility,
-            expression: Box::new(Compiled(scalar)),
-        })
+        analysed(&self.planner(catalog), table, expr, target)
+    }
+
+    fn kept_expression(
+        &self,
+        catalog: &Arc<Catalog>,
+        table: Option<&Arc<Table>>,
+        text: &str,
+        target: Option<&SqlType>,
+    ) -> Result<Analysed> {
+        let mut planner = self.planner(catalog);
+        planner.surrounding.is_stored = true;
+        analysed(&planner, table, &parse_expression(text)?, target)
     }
 
     fn column_places(
@@ -175,4 +159,41 @@ impl Analyser for SessionAnalyser {
     fn query(&self, catalog: &Arc<Catalog>, query: &ast::Query) -> Result<Vec<ResultColumn>> {
         Ok(self.planner(catalog).query(query, &[])?.columns.to_vec())
     }
+}
+
+fn analysed(
+    planner: &Planner<'_>,
+    table: Option<&Arc<Table>>,
+    expr: &ast::Expr,
+    target: Option<&SqlType>,
+) -> Result<Analysed> {
+    let (schema, places) = match table {
+        None => (DFSchema::empty(), Vec::new()),
+        Some(table) => {
+            let places = table.live_columns().map(|(place, _)| place).collect();
+            (Planner::table_schema(table, &table.name)?, places)
+        }
+    };
+    let cast = target.map(|sql_type| (sql_type, CastContext::Assignment));
+    let (analysed, sql_type) = planner.typed_scalar(expr, &schema, cast, &mut Vec::new())?;
+    // It keeps its own type where no assignment makes it the wanted one.
+    if let Some(wanted) = target.filter(|wanted| !sql_type.same_base(wanted)) {
+        let (wanted, own) = (wanted.bare_name(), sql_type.bare_name());
+        return Err(Error::new(
+            SqlState::DATATYPE_MISMATCH,
+            format!("expression is of type {own} where type {wanted} is needed"),
+        ));
+    }
+    let input = Input {
+        schema: &schema,
+        places: Some(&places),
+    };
+    let scalar = Scalar::compile(&analysed, &input)
+        .ok_or_else(|| Error::unsupported("a subquery or aggregate in this expression"))?;
+    let volatility = volatility(&analysed);
+    Ok(Analysed {
+        sql_type,
+        volatility,
+        expression: Box::new(Compiled(scalar)),
+    })
 }

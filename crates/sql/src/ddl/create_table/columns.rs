@@ -3,6 +3,7 @@
 use crate::catalog::descriptor::{Column, Descriptor, Identity, Table, Written};
 use crate::ddl::constraints::{self, Pending};
 use crate::ddl::names::{INVALID_OBJECT_DEFINITION, ident};
+use crate::ddl::routine::kept_calls::bound_default;
 use crate::ddl::{
     DdlContext, collation, definition_types, inheritance, kept_expression, not_null, sequence,
 };
@@ -244,7 +245,7 @@ pub(in crate::ddl) fn settle_defaults(
     }
     for (position, value) in std::mem::take(&mut pending.defaults) {
         let default = default_text(d, &table.columns[position], &value)?;
-        table.columns[position].default = default;
+        table.columns[position].default = default.map(|it| bound_default(d, it)).transpose()?;
     }
     Ok(())
 }

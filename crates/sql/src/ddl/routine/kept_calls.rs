@@ -40,6 +40,14 @@ pub(in crate::ddl) fn bind(d: &DdlContext<'_>, descriptor: &mut Descriptor) -> R
     })
 }
 
+/// The same for a default that a statement gives. It is new even if the table has such a text.
+pub(in crate::ddl) fn bound_default(d: &DdlContext<'_>, text: String) -> Result<String> {
+    match d.catalog.routines(d.database).next().is_some() {
+        true => bound_over(d, &Table::default(), text),
+        false => Ok(text),
+    }
+}
+
 /// The same for one expression over a table's columns.
 pub(in crate::ddl) fn bound_over(
     d: &DdlContext<'_>,
