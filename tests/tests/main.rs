@@ -25,6 +25,7 @@ mod locality;
 mod locks;
 mod lulls;
 mod migrations;
+mod notifications;
 mod numbers;
 mod outbox;
 mod overlaps;

@@ -8,7 +8,7 @@ use super::expressions::Site;
 use super::from::{Factor, Left};
 use super::from_tables::column_aliases;
 use super::functions::FunctionUdf;
-use super::in_order::{calls_volatile_routine, has_blocking_call};
+use super::in_order::{calls_volatile_routine, has_kept_call};
 use super::names::fold;
 use super::scope::{Relation, Scope, Typed, Visible};
 use super::set_functions::SetColumns;
@@ -129,11 +129,8 @@ impl Binder<'_> {
         };
         let mut builder = base.project(exprs).map_err(from_datafusion)?;
         // Such calls are made also if nothing reads their values.
-        let waits = !returns_set
-            && values
-                .iter()
-                .any(|(_, value)| has_blocking_call(&value.expr));
-        if waits || uses_left && super::in_order::has_effects(builder.plan()) {
+        let is_kept = !returns_set && values.iter().any(|(_, value)| has_kept_call(&value.expr));
+        if is_kept || uses_left && super::in_order::has_effects(builder.plan()) {
             builder = super::in_order::all_columns_needed(Arc::new(builder.plan().clone()))
                 .map_err(from_datafusion)?
                 .into();

@@ -4,7 +4,7 @@ use super::binder::{Binder, Bound};
 use super::errors::from_datafusion;
 use super::foreign_scan::ForeignData;
 use super::from::Factor;
-use super::in_order::{blocking_items, columns_needed};
+use super::in_order::{columns_needed, has_kept_call, items_with};
 use super::names::{fold, object_name};
 use super::output_columns::rename;
 use super::output_columns::unqualified;
@@ -413,7 +413,7 @@ impl Binder<'_> {
         let mut plan = unqualified(bound.plan, &bound.columns)?;
         // These are there for what their calls do, as is a column of type void.
         let calls = if self.has_effects {
-            blocking_items(&plan)
+            items_with(&plan, has_kept_call)
         } else {
             Vec::new()
         };

@@ -49,17 +49,27 @@ pub(super) fn has_blocking_call(expr: &Expr) -> bool {
     has_call(expr, ScalarFunction::blocks) || expr.exists(|it| Ok(hides(it))).unwrap_or(true)
 }
 
-/// The names of the items that have one in a query's own select list.
-pub(super) fn blocking_items(plan: &LogicalPlan) -> Vec<&str> {
+/// Whether it has such a call, or one of `pg_notify`. Those are made also if nothing reads their values.
+pub(super) fn has_kept_call(expr: &Expr) -> bool {
+    has_blocking_call(expr) || has_call(expr, |it| it.name == "pg_notify")
+}
+
+/// The names of the items in a query's own select list that pass the test.
+pub(super) fn items_with(plan: &LogicalPlan, test: fn(&Expr) -> bool) -> Vec<&str> {
     let mut names = match plan {
         LogicalPlan::SubqueryAlias(_) | LogicalPlan::Join(_) => return Vec::new(),
-        other => Vec::from_iter(other.inputs().into_iter().flat_map(blocking_items)),
+        other => Vec::from_iter(
+            other
+                .inputs()
+                .into_iter()
+                .flat_map(|it| items_with(it, test)),
+        ),
     };
     if let LogicalPlan::Projection(it) = plan {
         let items = it.expr.iter().zip(it.schema.fields());
         names.extend(
             items
-                .filter(|(item, _)| has_blocking_call(item))
+                .filter(|(item, _)| test(item))
                 .map(|(_, field)| field.name().as_str()),
         );
     }
@@ -124,7 +134,7 @@ fn once(value: Typed) -> Typed {
 }
 
 /// Whether a plan has calls that do more than give a value, so that it matters how often they are made. Those that block do not
-/// count: the binder keeps their columns, and only those ([`blocking_items`]).
+/// count: the binder keeps their columns, and only those ([`has_kept_call`]).
 pub(crate) fn has_effects(plan: &LogicalPlan) -> bool {
     plan_has_call(plan, |it| {
         it.waits() && it.volatility == Volatility::Volatile && !it.blocks() || settings::sets(it)
@@ -199,7 +209,7 @@ pub(crate) fn has_acting_filter(plan: &LogicalPlan) -> bool {
             return Ok(has_acting_filter(query) || plan_has_call(query, |it| it.blocks()));
         }
         Ok(
-            matches!(node, LogicalPlan::Filter(it) if is_acting(&it.predicate) || !blocking_items(&it.input).is_empty()),
+            matches!(node, LogicalPlan::Filter(it) if is_acting(&it.predicate) || !items_with(&it.input, has_blocking_call).is_empty()),
         )
     };
     plan.exists(is_filter).unwrap_or(false)
