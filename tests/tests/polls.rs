@@ -74,3 +74,31 @@ fn a_query_that_is_not_needed_takes_none() {
         assert_eq!(stage.ok(READER, COUNT), ["1"], "{statement}");
     }
 }
+
+#[test]
+fn what_the_routines_of_a_join_write_stays_once_though_it_has_waited() {
+    let mut stage = with_slot();
+    stage.ok(
+        READER,
+        "CREATE FUNCTION noted() RETURNS int LANGUAGE plpgsql AS 'BEGIN INSERT INTO followed VALUES (1); RETURN 1; END'",
+    );
+    for statement in [
+        "UPDATE total SET sum = sum + 1 FROM noted() n WHERE id = n",
+        "UPDATE total SET sum = sum + 1 FROM (SELECT noted() AS n FROM total) s WHERE id = n",
+        "UPDATE total SET sum = sum + 1 WHERE id IN (SELECT noted() FROM total)",
+        "UPDATE total SET sum = sum + 1 WHERE id = (SELECT noted())",
+        "UPDATE total SET sum = sum + 1 FROM (SELECT 1) s WHERE id = (SELECT noted())",
+        "WITH s AS (SELECT noted() AS n) UPDATE total SET sum = sum + 1 FROM s WHERE id = n",
+        "MERGE INTO total USING noted() n ON id = n WHEN MATCHED THEN UPDATE SET sum = sum + 1",
+        "DELETE FROM total USING noted() n WHERE id = n",
+    ] {
+        stage.ok(OTHER, "BEGIN; UPDATE total SET sum = 7");
+        stage.ok(READER, "BEGIN; INSERT INTO followed VALUES (0)");
+        assert!(stage.act(READER, statement).is_none(), "{statement}");
+        stage.ok(OTHER, "COMMIT");
+        stage.wait(READER).expect(statement);
+        let written = stage.ok(READER, "SELECT a FROM followed ORDER BY a");
+        assert_eq!(written, ["0", "1"], "{statement}");
+        stage.ok(READER, "ROLLBACK");
+    }
+}

@@ -1,7 +1,8 @@
 //! Finding the rows of a change by a query, as UPDATE … FROM, DELETE … USING and MERGE do.
 //!
 //! The query runs at a snapshot, and then the rows that it has found are locked. If one has changed meanwhile, the query runs again
-//! at a newer snapshot, at most [`MAX_RESTARTS`] times. Many rows wait on disk ([`Backlog`]).
+//! at a newer snapshot, at most [`MAX_RESTARTS`] times. What its calls have written and notified is undone first ([`Undo`]).
+//! Many rows wait on disk ([`Backlog`]).
 
 use super::MAX_RESTARTS;
 use super::backlog::Backlog;
@@ -11,9 +12,12 @@ use super::writer::{Writer, require_same_partitions};
 use crate::context::StatementContext;
 use crate::query::Runtime;
 use crate::query::planner::AnalyzedQuery;
+use crate::session::shared::SessionShared;
 use crate::streams::taken::Mark;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use txn::kv::{Key, LockMode};
-use txn::{KeySet, LockedRow};
+use txn::{KeySet, LockedRow, SavepointId, Transaction};
 use types::{Datum, Error, Result, Row, SqlState};
 
 /// The rows of a query in its order, each with the key of the table's row, unless an outer join has found none.
@@ -28,6 +32,42 @@ pub(super) struct JoinSearch<'a> {
     pub has_action: Option<&'a (dyn Fn(&Row) -> bool + Sync)>,
 }
 
+/// Where the transaction stood before a query with effects.
+struct Undo {
+    savepoint: SavepointId,
+    session: Arc<SessionShared>,
+    channel_requests: usize,
+}
+
+impl Undo {
+    /// `None` also in a statement of several parts: a WITH query that they share would not run again.
+    fn before(
+        query: &AnalyzedQuery,
+        ctx: &StatementContext,
+        txn: &mut Transaction,
+    ) -> Option<Undo> {
+        if !query.has_effects || ctx.parts.is_some() {
+            return None;
+        }
+        let (_, session) = ctx.effects.session().ok()?;
+        Some(Undo {
+            savepoint: txn.savepoint(),
+            channel_requests: session.channel_requests.mark(),
+            session,
+        })
+    }
+
+    /// Locks stay, so the next run finds the same rows unchanged.
+    fn apply(&self, ctx: &StatementContext, txn: &mut Transaction) -> Result<()> {
+        let queue = ctx.queue.as_ref();
+        if !queue.is_some_and(|it| it.is_beyond_undo.load(Ordering::Relaxed)) {
+            txn.undo_writes_to(self.savepoint)?;
+            self.session.channel_requests.undo_to(self.channel_requests);
+        }
+        Ok(())
+    }
+}
+
 impl JoinSearch<'_> {
     /// 40001 if a row has changed and the query cannot run again.
     pub async fn run(
@@ -38,9 +78,13 @@ impl JoinSearch<'_> {
     ) -> Result<Found> {
         let mut ctx = writer.ctx.clone();
         let mut taken = Mark::before(&ctx, self.query.has_effects);
+        let undo = Undo::before(self.query, &ctx, writer.txn);
         for _ in 0..=MAX_RESTARTS {
             let found = self.find(writer, &ctx, runtime, params).await?;
             if self.lock(writer, &ctx, &found).await? {
+                if let Some(undo) = undo {
+                    writer.txn.release_savepoint(undo.savepoint)?;
+                }
                 return Ok(found);
             }
             if !writer.look_again().await? {
@@ -50,6 +94,9 @@ impl JoinSearch<'_> {
             Box::pin(require_same_partitions(&ctx, &read)).await?;
             ctx.view.at = writer.txn.read_timestamp()?;
             taken.repeat();
+            if let Some(undo) = &undo {
+                undo.apply(&ctx, writer.txn)?;
+            }
         }
         Err(Error::new(
             SqlState::SERIALIZATION_FAILURE,

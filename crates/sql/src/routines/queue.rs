@@ -10,6 +10,7 @@ use futures::FutureExt;
 use futures::channel::{mpsc, oneshot};
 use parking_lot::Mutex;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use txn::Transaction;
 use types::routine::Event;
 use types::{Datum, Result};
@@ -25,6 +26,8 @@ pub struct CallQueue {
     /// See [`StatementContext::call_as`].
     pub actor: Mutex<Option<Actor>>,
     pub answers: super::replay::Answers,
+    /// A routine has run beside definitions, deferred checks or cursors, which would not go back with the transaction's writes.
+    pub is_beyond_undo: AtomicBool,
     /// While a routine runs, who waits for its end: at most one for each scan of the plan.
     running: Mutex<Option<Vec<oneshot::Sender<()>>>>,
 }
@@ -66,6 +69,7 @@ impl CallQueue {
             constants: Mutex::default(),
             actor: Mutex::default(),
             answers: Default::default(),
+            is_beyond_undo: AtomicBool::new(false),
             running: Mutex::default(),
         };
         (Arc::new(queue), receiver)

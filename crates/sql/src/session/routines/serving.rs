@@ -15,6 +15,7 @@ use futures::channel::mpsc;
 use futures::future::{Either, select};
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use txn::kv::ReadScope;
 use txn::{Suspended, Transaction};
 use types::routine::Volatility;
@@ -217,6 +218,7 @@ impl Server<'_> {
                 queue: &self.queue,
                 statement,
             };
+            borrowed.note_what_stays();
             return Frame::call(&mut *borrowed.session, callee, arguments, firing, false).await;
         }
         let view = &request.view;
@@ -246,8 +248,21 @@ impl Drop for Serving<'_> {
     }
 }
 
+impl Borrowed<'_> {
+    /// See [`CallQueue::is_beyond_undo`].
+    fn note_what_stays(&self) {
+        let active = self.session.active.as_ref();
+        if active.is_some_and(|it| it.working.is_some() || !it.deferred.is_empty())
+            || !self.session.cursors.is_empty()
+        {
+            self.queue.is_beyond_undo.store(true, Ordering::Relaxed);
+        }
+    }
+}
+
 impl Drop for Borrowed<'_> {
     fn drop(&mut self) {
+        self.note_what_stays();
         if let (Some(active), Some(statement)) = (&mut self.session.active, self.statement.take()) {
             active.txn.resume_statement(statement);
             self.queue.exchange(&mut active.txn);
