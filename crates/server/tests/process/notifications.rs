@@ -91,6 +91,21 @@ async fn only_what_is_committed_reaches_an_idle_client_behind_the_proxy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_commit_that_a_foreign_server_refuses_notifies_nobody() {
+    const SETUP: &str = "CREATE EXTENSION postgres_fdw; CREATE SERVER s FOREIGN DATA WRAPPER postgres_fdw;
+        CREATE USER MAPPING FOR USER SERVER s; CREATE TABLE far (n int UNIQUE DEFERRABLE INITIALLY DEFERRED);
+        CREATE FOREIGN TABLE f (n int) SERVER s OPTIONS (table_name 'far')";
+    let folder = tempfile::tempdir().expect("a folder");
+    let node = Node::start(folder.path());
+    let (sender, mut listener) = (node.connect().await, Listener::at(&node).await);
+    run(&sender, SETUP).await;
+    let twice = "INSERT INTO f VALUES (1), (1); NOTIFY news, 'undone'";
+    sender.batch_execute(twice).await.expect_err(twice);
+    run(&sender, "INSERT INTO f VALUES (1); NOTIFY news, 'end'").await;
+    assert!(listener.hear().await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn all_nodes_hear_every_commit_in_order_though_the_sender_dies() {
     let folder = tempfile::tempdir().expect("a folder");
     let nodes = three_nodes(folder.path()).await;

@@ -177,6 +177,11 @@ impl Connections {
         self.0.lock().transactions().next().is_some()
     }
 
+    pub fn has_writes(&self) -> bool {
+        let mut state = self.0.lock();
+        state.transactions().any(|(_, it)| it.first_write.is_some())
+    }
+
     /// After SAVEPOINT or RELEASE.
     pub fn set_depth(&self, depth: usize) {
         let mut state = self.0.lock();

@@ -109,8 +109,10 @@ impl Session {
 
     async fn commit_batch(&mut self, batch: &Batch) -> Result<()> {
         let is_only_node = self.instance.is_only_node();
+        // A foreign server may still refuse its commit.
+        let has_foreign_writes = self.shared.foreign.has_writes();
         let txn = &mut self.active_mut()?.txn;
-        if txn.has_writes() {
+        if txn.has_writes() || has_foreign_writes {
             // It may have become read-only after it wrote.
             txn.set_read_only(false);
             lanes::write(txn, batch).await?;
