@@ -50,7 +50,7 @@ pub(super) fn trace(
         queries: around.collect(),
         is_stored: false,
     };
-    known.trace(query, &|item| {
+    let sources = known.trace(query, &|item| {
         let names = |it: &Locking| it.tables.as_ref().map(|all| all.contains(&item.alias));
         if matches!(item.kind, Kind::Other) && locking.iter().any(|it| names(it) == Some(true)) {
             return Err(Error::unsupported(
@@ -61,7 +61,24 @@ pub(super) fn trace(
         let locks = wanted.map(|it| (lock_mode(it.strength), it.wait));
         // The strongest of each, as in PostgreSQL.
         Ok(locks.reduce(|a, b| (a.0.max(b.0), a.1.max(b.1))))
-    })
+    })?;
+    // Under their own names, ORDER BY would take them for items of the query.
+    name_identities(query, &sources, "");
+    Ok(sources)
+}
+
+/// Names the items that were added to a select list by their places.
+fn name_identities(query: &mut ast::Query, sources: &Sources, prefix: &str) {
+    let ast::SetExpr::Select(select) = query.body.as_mut() else {
+        return;
+    };
+    let first = select.projection.len() - sources.width();
+    for (at, item) in select.projection[first..].iter_mut().enumerate() {
+        if let ast::SelectItem::UnnamedExpr(expr) = item.clone() {
+            let alias = quoted(&format!("{prefix}{}", column_name(at)));
+            *item = ast::SelectItem::ExprWithAlias { expr, alias };
+        }
+    }
 }
 
 /// The query of a view that has [`Mark::Sources`], with the hidden columns that [`trace`] has counted on.
@@ -224,15 +241,7 @@ impl<'a> Known<'a> {
             _ => return Ok(Sources::none()),
         }
         let sources = self.trace(query, &|_| Ok(Some(lock)))?;
-        if let ast::SetExpr::Select(select) = query.body.as_mut() {
-            let first = select.projection.len() - sources.width();
-            for (at, item) in select.projection[first..].iter_mut().enumerate() {
-                if let ast::SelectItem::UnnamedExpr(expr) = item.clone() {
-                    let alias = quoted(&format!("{HIDDEN}{}", column_name(at)));
-                    *item = ast::SelectItem::ExprWithAlias { expr, alias };
-                }
-            }
-        }
+        name_identities(query, &sources, HIDDEN);
         Ok(sources)
     }
 
