@@ -227,7 +227,13 @@ pub(super) fn apply(sequence: &mut Sequence, options: &[SequenceOptions], new: b
         )));
     }
     match start {
-        Some(value) => sequence.start = value,
+        Some(value) => {
+            // One that has given no value stays where it stands: the new START is for the next RESTART.
+            let old = std::mem::replace(&mut sequence.start, value);
+            if !new && (sequence.min..=sequence.max).contains(&old) {
+                sequence.restart.get_or_insert(old);
+            }
+        }
         None if new => {
             sequence.start = if ascending {
                 sequence.min
