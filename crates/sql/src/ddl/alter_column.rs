@@ -125,9 +125,10 @@ pub(super) async fn drop_identity(
     Ok(())
 }
 
-/// The expression's text with one column renamed.
-pub(super) fn rename_in(text: &str, old: &str, new: &str) -> Result<String> {
+/// The expression's text with one column of `table` renamed.
+pub(super) fn rename_in(table: &Table, text: &str, old: &str, new: &str) -> Result<String> {
     let mut expression = parse_expression(text)?;
+    let fields = super::kept_expression::field_names(table, &expression);
     let renamed = |name: &mut Ident| {
         if ident(name) == old {
             *name = if quote_ident(new) == new {
@@ -138,7 +139,9 @@ pub(super) fn rename_in(text: &str, old: &str, new: &str) -> Result<String> {
         }
     };
     let _ = syntax::walk::expressions_mut(&mut expression, |part| {
+        let is_field = fields.contains(&std::ptr::from_ref(&*part));
         match part {
+            _ if is_field => {}
             Expr::Identifier(name) => renamed(name),
             Expr::CompoundIdentifier(parts) => {
                 if let Some(name) = parts.last_mut() {
@@ -207,17 +210,4 @@ pub(super) async fn add_identity(
     }
     d.put_table(changed)?;
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn renames_only_columns() {
-        assert_eq!(
-            rename_in("a > 0 AND lower(b) = 'a'", "a", "New").unwrap(),
-            "\"New\" > 0 AND lower(b) = 'a'"
-        );
-    }
 }

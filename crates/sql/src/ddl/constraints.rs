@@ -619,9 +619,10 @@ pub fn columns_used(table: &Table, expr: &Expr) -> BTreeSet<usize> {
 
 /// The same in the order in which it first names them.
 pub fn columns_in_order(table: &Table, expr: &Expr) -> Vec<usize> {
-    let mut used = Vec::new();
+    let (mut used, fields) = (Vec::new(), super::kept_expression::field_names(table, expr));
     let _ = syntax::walk::expressions(expr, |part| {
         let name = match part {
+            _ if fields.contains(&std::ptr::from_ref(part)) => None,
             Expr::Identifier(name) => Some(name),
             Expr::CompoundIdentifier(parts) => parts.last(),
             _ => None,

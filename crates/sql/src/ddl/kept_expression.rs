@@ -2,9 +2,11 @@
 
 use super::DdlContext;
 use super::names::ident;
+use super::revalidation::reads_whole_row;
 use super::time_literals::fixed;
 use crate::catalog::descriptor::Table;
 use sqlparser::ast::{AccessExpr, Expr, Ident};
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use types::SqlType;
@@ -22,6 +24,39 @@ pub(super) fn kept_text(
         unqualify(&mut kept, table);
     }
     kept.to_string()
+}
+
+/// The addresses of the nodes that look like columns of `table` and name fields of values, as `a` does in `(pair).a`.
+pub(super) fn field_names(table: &Table, expr: &Expr) -> BTreeSet<*const Expr> {
+    let mut fields = BTreeSet::new();
+    let _ = syntax::walk::expressions(expr, |part| {
+        if let Expr::CompoundFieldAccess { root, access_chain } = part {
+            let columns = match **root {
+                // Before a subscript, as in `new.list[1]`, the parser takes all names but the first for fields.
+                Expr::Identifier(_) => (access_chain.iter())
+                    .take_while(|it| matches!(it, AccessExpr::Dot(_)))
+                    .count(),
+                _ => usize::from(is_whole_row(table, root)),
+            };
+            for step in access_chain.iter().skip(columns) {
+                if let AccessExpr::Dot(name) = step {
+                    fields.insert(std::ptr::from_ref(name));
+                }
+            }
+        }
+        ControlFlow::<()>::Continue(())
+    });
+    fields
+}
+
+/// Whether it is the table's row by its name, or as a trigger's `old` or `new`. What a call makes of that row is taken for one.
+fn is_whole_row(table: &Table, expr: &Expr) -> bool {
+    match expr {
+        Expr::Nested(inner) => is_whole_row(table, inner),
+        Expr::Identifier(name) => table.column_position(&ident(name)).is_none(),
+        Expr::Function(_) | Expr::Cast { .. } => reads_whole_row(&table.name, expr),
+        _ => matches!(expr, Expr::QualifiedWildcard(..)),
+    }
 }
 
 /// Takes the table's name off its columns, so that the text holds under another name too. There are no subqueries in it.

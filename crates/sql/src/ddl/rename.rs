@@ -33,7 +33,7 @@ pub(super) async fn rename_column(
 
     let mut changed = (**table).clone();
     changed.columns[position].name.clone_from(&new);
-    let rename = |text: &str| alter_column::rename_in(text, old, &new);
+    let rename = |text: &str| alter_column::rename_in(table, text, old, &new);
     for column in &mut changed.columns {
         if let Some(text) = &mut column.generated {
             *text = rename(text)?;

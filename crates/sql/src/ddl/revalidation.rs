@@ -96,7 +96,7 @@ pub(super) fn index_reads_column(table: &Table, index: &Index, position: usize) 
     }
 }
 
-fn reads_whole_row(table: &str, condition: &Expr) -> bool {
+pub(super) fn reads_whole_row(table: &str, condition: &Expr) -> bool {
     let is_star = |argument: &FunctionArg| {
         let (FunctionArg::Unnamed(arg)
         | FunctionArg::Named { arg, .. }

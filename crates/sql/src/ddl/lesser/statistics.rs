@@ -105,7 +105,7 @@ pub(in crate::ddl) async fn rename_column(
             if let Definition::Statistics(statistics) = &mut own.definition {
                 for key in &mut statistics.expressions {
                     key.expression =
-                        crate::ddl::alter_column::rename_in(&key.expression, old, new)?;
+                        crate::ddl::alter_column::rename_in(table, &key.expression, old, new)?;
                 }
             }
         }
