@@ -4,6 +4,7 @@
 //! rows hold the labels' positions, which stay. A label's new name is also put where definitions and a table's shards
 //! have the old one as text.
 
+use super::constraints::parse_expression;
 use super::context::{DdlContext, type_missing};
 use super::definition_types::Relabel;
 use super::names::{ident, object_name};
@@ -16,7 +17,8 @@ use crate::catalog::{Catalog, Relation};
 use crate::dml::triggers::PreparedTrigger;
 use crate::query::select::parse_query;
 use crate::query::type_names;
-use sqlparser::ast::{ObjectName, Owner, UserDefinedTypeRepresentation};
+use sqlparser::ast::{Expr, ObjectName, Owner, UserDefinedTypeRepresentation};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use syntax::TypeChange;
 use types::{Datum, EnumType, Error, FormatContext, Result, SqlState, SqlType, key};
@@ -211,6 +213,9 @@ async fn rename_label(
     d.renames = true;
     let oid = named.oid;
     let label = Relabel { of: oid, old, new };
+    for table in d.catalog.tables(named.database) {
+        refuse_stored_labels(d, table, label)?;
+    }
     let tables = d.catalog.tables(named.database);
     let tables = tables.filter(|table| has_text(table, label)).map(|t| t.oid);
     let tables: Vec<ObjectId> = tables.collect();
@@ -254,6 +259,45 @@ async fn rename_label(
         d.put(Descriptor::View(view))?;
     }
     Ok("ALTER TYPE")
+}
+
+/// An error if an index or a generated column casts the enum to another type: what they have stored would keep the old name.
+fn refuse_stored_labels(d: &DdlContext<'_>, table: &Arc<Table>, label: Relabel<'_>) -> Result<()> {
+    if !(table.live_columns()).any(|(_, it)| it.sql_type.contains(label.of)) {
+        return Ok(());
+    }
+    let has_labels = |expr: &Expr| {
+        let found = d.analyser.expression(d.catalog, Some(table), expr, None);
+        found.is_ok_and(|it| it.sql_type.contains(label.of))
+    };
+    let check = |text: &str, kind: &str, name: &str| {
+        let found = syntax::walk::expressions(&parse_expression(text)?, |part| match part {
+            Expr::Cast { expr, .. } if has_labels(expr) && !has_labels(part) => {
+                ControlFlow::Break(())
+            }
+            _ => ControlFlow::Continue(()),
+        });
+        if found.is_continue() {
+            return Ok(());
+        }
+        let message = format!(
+            "cannot rename value \"{}\" because {kind} \"{name}\" of table \"{}\" uses it as text",
+            label.old, table.name
+        );
+        Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+            .hint(format!("Drop the {kind}, and create it again afterwards.")))
+    };
+    for (_, column) in table.live_columns() {
+        if let Some(text) = &column.generated {
+            check(text, "column", &column.name)?;
+        }
+    }
+    for index in &table.indexes {
+        for text in index.clone().expressions_mut() {
+            check(text, "index", &index.name)?;
+        }
+    }
+    Ok(())
 }
 
 /// Whether any of the table's texts could have the label.
