@@ -164,6 +164,12 @@ async fn convert_rows(
             has_other_values: !(wanted.is_plain() && stays_equal),
         });
     }
+    if is_empty {
+        // What rows from before a column had in it may be no value of its new type.
+        for position in columns.keys() {
+            changed.columns[*position].missing = None;
+        }
+    }
     if is_empty || values.is_empty() {
         d.put_table(changed)?;
         return Ok(replaced);

@@ -12,7 +12,8 @@ use std::sync::Arc;
 use txn::history::HistoryRequest;
 use txn::kv::{Isolation, LockMode, ReadScope, Span};
 use types::key::table_prefix;
-use types::{Result, Timestamp};
+use types::row::same_storage;
+use types::{Result, SqlType, Timestamp};
 
 impl Session {
     /// `false`: the statement has a newer snapshot or another catalog now. An error if it can have neither.
@@ -84,6 +85,7 @@ impl Session {
             if let Some(Descriptor::Table(before)) = store::read(shards, oid, snapshot).await?
                 && before.version != table.version
             {
+                let is_retyped = has_other_storage(&before, table);
                 let mut table = Table::clone(table);
                 let new = Vec::from_iter(table.indexes.iter_mut().filter(|it| is_new(&before, it)));
                 // A writer needs the indexes of constraints.
@@ -93,6 +95,7 @@ impl Session {
                 if before.data_id != table.data_id
                     || before.primary_key.is_some() != table.primary_key.is_some()
                     || new.iter().any(is_needed)
+                    || is_retyped
                 {
                     return Err(self.defined_since(&table.name));
                 }
@@ -182,6 +185,16 @@ impl Session {
 fn has_new_keys(before: &Table, table: &Table) -> bool {
     before.primary_key.is_some() != table.primary_key.is_some()
         || table.indexes.iter().any(|it| is_new(before, it))
+}
+
+/// Whether the bytes of older rows would be misread. An empty table gets other types where it is, and may have had rows before.
+fn has_other_storage(before: &Table, table: &Table) -> bool {
+    let [old, new] = [before, table].map(|it| it.columns.iter().filter(|it| !it.is_xmin));
+    old.zip(new).any(|(old, new)| {
+        let (old, new) = (&old.sql_type, &new.sql_type);
+        // A type that has got labels or attributes reads its older values.
+        (old.oid() != new.oid() || matches!(old, SqlType::Numeric(_))) && !same_storage(old, new)
+    })
 }
 
 /// Whether plans read an index that the table did not have, or not with all its entries.
