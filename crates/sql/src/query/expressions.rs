@@ -476,7 +476,10 @@ impl Binder<'_> {
                 };
                 match scalar {
                     Some(found) => Ok(found.value),
-                    None => self.whole_row(super::records::starred(name, site)?),
+                    None => {
+                        let relation = self.starred(name, site)?;
+                        self.whole_row(relation)
+                    }
                 }
             }
             other => Err(Error::unsupported(format!("the expression {other}"))),

@@ -525,7 +525,11 @@ impl Binder<'_> {
                 table_with_joins,
                 alias: Some(alias),
             } => {
-                let query = syntax::query(&format!("SELECT * FROM {table_with_joins}"))?;
+                // Not by way of its text, which has neither the marks nor the places of its names.
+                let mut query = syntax::query("SELECT *")?;
+                if let ast::SetExpr::Select(select) = &mut *query.body {
+                    select.from = vec![(**table_with_joins).clone()];
+                }
                 let bound = self.deeper(|binder| binder.query(&query, parent))?;
                 self.derived(bound, &fold(&alias.name), Some(alias), false)
             }
@@ -533,8 +537,9 @@ impl Binder<'_> {
                 name,
                 alias,
                 sample: Some(ast::TableSampleKind::AfterTableAlias(sample)),
+                with_hints,
                 ..
-            } => self.sampled(name, alias.as_ref(), sample),
+            } => self.sampled(name, alias.as_ref(), Mark::all_of(with_hints), sample),
             other => Err(Error::unsupported(format!("the FROM item {other}"))),
         }
     }

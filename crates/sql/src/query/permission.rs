@@ -167,6 +167,18 @@ impl<'p> Permission<'p> {
         Ok(())
     }
 
+    /// [`Permission::uses`] of `t.*`, which has no place in the text.
+    pub fn uses_row(&mut self, relation: &super::scope::Relation) -> Result<()> {
+        let before = self.noted.len();
+        for column in relation.shown() {
+            self.uses(&column.value.expr)?;
+        }
+        if self.noted.len() > before {
+            self.places.push(Span::empty());
+        }
+        Ok(())
+    }
+
     /// Whether the value has a column that the role may not read.
     pub fn refuses(&self, value: &Expr) -> bool {
         let mut refused = self
@@ -227,7 +239,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// The places of the names in an expression that mean columns of a target, and those columns.
+    /// The places of the names in an expression that mean columns of a target, and those columns. An empty place stands for a use
+    /// without a name of its own.
     pub(crate) fn target_references(
         &self,
         from: &[ast::TableWithJoins],

@@ -228,6 +228,25 @@ impl Binder<'_> {
         Ok(fields)
     }
 
+    /// The relation that `name.*` means. All its columns are used by that.
+    pub(super) fn starred(&mut self, name: &ast::ObjectName, site: &Site<'_>) -> Result<Relation> {
+        let names = object_name(name);
+        let found = match names.as_slice() {
+            [relation] => site.scope.relation(None, relation),
+            [schema, relation] => site.scope.relation(Some(schema), relation),
+            _ => return Err(Error::syntax("improper qualified name")),
+        };
+        let found = found.ok_or_else(|| {
+            let message = format!(
+                "missing FROM-clause entry for table \"{}\"",
+                names.join(".")
+            );
+            Error::new(SqlState::UNDEFINED_TABLE, message)
+        })?;
+        self.permission.uses_row(&found)?;
+        Ok(found)
+    }
+
     /// What `t.*` or `(r).*` stands for in a list; `None` for other expressions.
     pub(super) fn expansion(
         &mut self,
@@ -235,7 +254,7 @@ impl Binder<'_> {
         site: &Site<'_>,
     ) -> Result<Option<Fields>> {
         if let ast::Expr::QualifiedWildcard(name, _) = expr {
-            return Ok(Some(fields_of(starred(name, site)?)));
+            return Ok(Some(fields_of(self.starred(name, site)?)));
         }
         if !expands(expr) {
             return Ok(None);
@@ -308,23 +327,6 @@ pub(crate) fn expands(expr: &ast::Expr) -> bool {
         ),
         _ => false,
     }
-}
-
-/// The relation that `name.*` means.
-pub(super) fn starred(name: &ast::ObjectName, site: &Site<'_>) -> Result<Relation> {
-    let names = object_name(name);
-    let found = match names.as_slice() {
-        [relation] => site.scope.relation(None, relation),
-        [schema, relation] => site.scope.relation(Some(schema), relation),
-        _ => return Err(Error::syntax("improper qualified name")),
-    };
-    found.ok_or_else(|| {
-        let message = format!(
-            "missing FROM-clause entry for table \"{}\"",
-            names.join(".")
-        );
-        Error::new(SqlState::UNDEFINED_TABLE, message)
-    })
 }
 
 /// The type that records of two types share, if there is one.

@@ -252,14 +252,9 @@ impl Binder<'_> {
         if !super::in_order::has_waiting_call(&value.expr) {
             return Ok(None);
         }
-        self.quantified(
-            left,
-            operator,
-            &syntax::expression(&format!("ARRAY({query})"))?,
-            all,
-            site,
-        )
-        .map(Some)
+        let arguments = ast::FunctionArguments::Subquery(query.clone());
+        let array = with_arguments("ARRAY(SELECT)", arguments)?;
+        self.quantified(left, operator, &array, all, site).map(Some)
     }
 
     /// An aggregate is a function of all rows of its group: `array_agg(ROW(arguments))`.
@@ -270,22 +265,30 @@ impl Binder<'_> {
         resolved: &mut Resolved,
         site: &Site<'_>,
     ) -> Result<()> {
-        let mut arguments = Vec::from_iter(arguments_of(call).iter().map(ToString::to_string));
+        let mut arguments = arguments_of(call).to_vec();
         if resolved.callee.types.is_empty() {
             // Its rows are only counted.
-            (arguments, resolved.callee.types) = (vec!["true".into()], vec![SqlType::Bool]);
+            let counted = ast::FunctionArgExpr::Expr(ast::Expr::value(ast::Value::Boolean(true)));
+            arguments = vec![ast::FunctionArg::Unnamed(counted)];
+            resolved.callee.types = vec![SqlType::Bool];
         }
         let mut collecting = call.clone();
         collecting.name = vec![ast::Ident::new("pg_catalog"), ast::Ident::new("array_agg")].into();
         if let ast::FunctionArguments::List(list) = &mut collecting.args {
-            let row = syntax::expression(&format!("ROW({})", arguments.join(", ")))?;
+            let texts = Vec::from_iter(arguments.iter().map(ToString::to_string));
+            let fields = ast::FunctionArgumentList {
+                duplicate_treatment: None,
+                args: arguments,
+                clauses: Vec::new(),
+            };
+            let row = with_arguments("ROW(NULL)", ast::FunctionArguments::List(fields))?;
             for clause in &mut list.clauses {
                 // With DISTINCT the key has to be the argument. A row of one value sorts as that value does.
                 if let ast::FunctionArgumentClause::OrderBy(keys) = clause
                     && let [key] = keys.as_mut_slice()
                     && list.duplicate_treatment.is_some()
                     && key.options.nulls_first.is_none()
-                    && arguments == [key.expr.to_string()]
+                    && texts == [key.expr.to_string()]
                 {
                     key.expr = row.clone();
                 }
@@ -535,6 +538,14 @@ pub(super) fn arguments_of(call: &ast::Function) -> &[ast::FunctionArg] {
     match &call.args {
         ast::FunctionArguments::List(list) => &list.args,
         _ => &[],
+    }
+}
+
+/// The call `form` with other arguments. Their text would lack the marks that say whose rights count, and the places of names.
+fn with_arguments(form: &str, args: ast::FunctionArguments) -> Result<ast::Expr> {
+    match syntax::expression(form)? {
+        ast::Expr::Function(call) => Ok(ast::Expr::Function(ast::Function { args, ..call })),
+        _ => Err(Error::internal(format!("{form} is no call"))),
     }
 }
 

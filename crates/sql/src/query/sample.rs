@@ -4,6 +4,7 @@ use super::binder::{Binder, literal};
 use super::errors::from_datafusion;
 use super::expressions::Site;
 use super::from::Factor;
+use super::permission::Mark;
 use super::scope::{Scope, Typed};
 use crate::functions::forms::SAMPLED;
 use datafusion::logical_expr::LogicalPlanBuilder;
@@ -15,9 +16,11 @@ impl Binder<'_> {
         &mut self,
         name: &ast::ObjectName,
         alias: Option<&ast::TableAlias>,
+        mut marks: Vec<Mark>,
         sample: &ast::TableSample,
     ) -> Result<Factor> {
-        let table = self.table(name, alias, &[super::permission::Mark::Keys])?;
+        marks.push(Mark::Keys);
+        let table = self.table(name, alias, &marks)?;
         let stored = table.names.relations.first().filter(|relation| {
             relation
                 .source

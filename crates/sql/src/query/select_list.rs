@@ -106,7 +106,7 @@ impl Binder<'_> {
                     let ast::SelectItemQualifiedWildcardKind::ObjectName(name) = kind else {
                         return Err(Error::unsupported(format!("the select item {item}")));
                     };
-                    let found = super::records::starred(name, &site)?;
+                    let found = self.starred(name, &site)?;
                     items.extend(found.shown().map(item_of));
                 }
                 other => return Err(Error::unsupported(format!("the select item {other}"))),

@@ -77,7 +77,8 @@ pub(in crate::dml) fn replace(
     number_names(expr);
     let (found, columns) = planner.target_references(from, expr, declared)?;
     let mut replaced = Vec::new();
-    let mut is_whole = false;
+    // A use without a number cannot be replaced. It would mean the table below a view, with the columns that the view hides.
+    let mut is_whole = found.iter().any(|place| place.start.line == 0);
     each_part(expr, |part| {
         let Some(name) = last_name(part)
             .filter(|name| found.contains(&name.span))
