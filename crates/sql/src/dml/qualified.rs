@@ -1,4 +1,4 @@
-//! Columns of a change's target that are written with its schema: `public.t.n`.
+//! Columns of a change's target that are written with its schema: `public.t.n`, `public.t.*`.
 //!
 //! Expressions of one row know their table by its name alone, so the schema is taken away first. Where another FROM
 //! item of the statement has the name, too, the target gets an alias instead.
@@ -6,7 +6,10 @@
 use super::change::target_relation;
 use crate::query::names::{fold, object_name};
 use crate::query::planner::Planner;
-use sqlparser::ast::{self, TableFactor};
+use sqlparser::ast::{
+    self, FunctionArg, FunctionArgExpr, FunctionArguments, OutputClause, SelectItem,
+    SelectItemQualifiedWildcardKind as Star, TableFactor,
+};
 use std::ops::ControlFlow;
 use syntax::walk;
 
@@ -32,7 +35,10 @@ pub(super) fn shortened(
         }
         _ => ControlFlow::Continue(()),
     });
-    let schema = found.break_value()?;
+    let schema = found.break_value();
+    if schema.is_none() && !has_long_star(statement) {
+        return None;
+    }
     let mut statement = statement.clone();
     let mut namesakes = Namesakes {
         name,
@@ -42,8 +48,13 @@ pub(super) fn shortened(
     let _ = walk::visit_mut(&mut statement, &mut namesakes);
     let counts_itself = before.is_empty() && !matches!(statement, ast::Statement::Insert(_));
     if namesakes.count > usize::from(counts_itself) {
-        syntax::alias_target(&mut statement, &schema, name, oid_in(None) == Some(target));
+        syntax::alias_target(&mut statement, &schema?, name, oid_in(None) == Some(target));
         return Some(statement);
+    }
+    for item in returned_mut(&mut statement) {
+        if let SelectItem::QualifiedWildcard(Star::ObjectName(table), _) = item {
+            shorten_star(table, name, &is_own_schema);
+        }
     }
     let _ = walk::expressions_mut(&mut statement, |it| shorten(it, name, &is_own_schema));
     Some(statement)
@@ -72,12 +83,80 @@ fn shorten(
     name: &str,
     is_own_schema: &dyn Fn(&str) -> bool,
 ) -> ControlFlow<()> {
-    if let ast::Expr::CompoundIdentifier(parts) = expr
-        && is_long(parts, name, is_own_schema)
-    {
-        parts.remove(0);
+    match expr {
+        ast::Expr::CompoundIdentifier(parts) if is_long(parts, name, is_own_schema) => {
+            parts.remove(0);
+        }
+        ast::Expr::QualifiedWildcard(table, _) => shorten_star(table, name, is_own_schema),
+        ast::Expr::Function(ast::Function {
+            args: FunctionArguments::List(list),
+            ..
+        }) => {
+            for argument in &mut list.args {
+                if let FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table)) = argument {
+                    shorten_star(table, name, is_own_schema);
+                }
+            }
+        }
+        _ => {}
     }
     ControlFlow::Continue(())
+}
+
+fn shorten_star(table: &mut ast::ObjectName, name: &str, is_own_schema: &dyn Fn(&str) -> bool) {
+    if matches!(&object_name(table)[..], [schema, own] if own == name && is_own_schema(schema)) {
+        table.0.remove(0);
+    }
+}
+
+/// Whether RETURNING or an expression has `schema.table.*`, of whatever table.
+fn has_long_star(statement: &ast::Statement) -> bool {
+    let is_long = |table: &ast::ObjectName| table.0.len() == 2;
+    let is_long_item = |item: &SelectItem| match item {
+        SelectItem::QualifiedWildcard(Star::ObjectName(table), _) => is_long(table),
+        _ => false,
+    };
+    let is_long_argument = |argument: &FunctionArg| match argument {
+        FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table)) => is_long(table),
+        _ => false,
+    };
+    let found = walk::expressions(statement, |expr| match expr {
+        ast::Expr::QualifiedWildcard(table, _) if is_long(table) => ControlFlow::Break(()),
+        ast::Expr::Function(ast::Function {
+            args: FunctionArguments::List(list),
+            ..
+        }) if list.args.iter().any(is_long_argument) => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    });
+    found.is_break() || returned(statement).iter().any(is_long_item)
+}
+
+fn returned(statement: &ast::Statement) -> &[SelectItem] {
+    let items = match statement {
+        ast::Statement::Insert(it) => it.returning.as_deref(),
+        ast::Statement::Update(it) => it.returning.as_deref(),
+        ast::Statement::Delete(it) => it.returning.as_deref(),
+        ast::Statement::Merge(ast::Merge {
+            output: Some(OutputClause::Returning { select_items, .. }),
+            ..
+        }) => Some(&select_items[..]),
+        _ => None,
+    };
+    items.unwrap_or_default()
+}
+
+fn returned_mut(statement: &mut ast::Statement) -> &mut [SelectItem] {
+    let items = match statement {
+        ast::Statement::Insert(it) => it.returning.as_deref_mut(),
+        ast::Statement::Update(it) => it.returning.as_deref_mut(),
+        ast::Statement::Delete(it) => it.returning.as_deref_mut(),
+        ast::Statement::Merge(ast::Merge {
+            output: Some(OutputClause::Returning { select_items, .. }),
+            ..
+        }) => Some(&mut select_items[..]),
+        _ => None,
+    };
+    items.unwrap_or_default()
 }
 
 fn unaliased_target(statement: &ast::Statement) -> Option<&ast::ObjectName> {
