@@ -6,7 +6,7 @@ mod planning;
 mod serial;
 mod series;
 mod upsert;
-mod xmax;
+pub(super) mod xmax;
 
 pub(super) use conflict::row_names;
 pub(super) use planning::values_of;

@@ -136,8 +136,8 @@ pub(super) fn of_insert(
         .map_or_else(|| table.name.clone(), |it| names::fold(&it.alias));
     let from =
         super::insert::row_names(&alias).map(|alias| target_item(planner.catalog, table, alias));
-    let returned = insert.returning.as_deref().unwrap_or_default();
-    let mut reads = returns_target(planner, table, &alias, &[], returned, declared)?;
+    let returned = super::insert::xmax::as_constant(insert, table)?;
+    let mut reads = returns_target(planner, table, &alias, &[], &returned, declared)?;
     let mut guard = Guard::default();
     if let Some(ast::OnInsert::OnConflict(on)) = &insert.on
         && on.conflict_target.is_some()

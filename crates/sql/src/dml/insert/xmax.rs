@@ -3,6 +3,7 @@
 //! There are no such numbers in rows here. For RETURNING, `xmax` is the one column of a relation beside the target, whose row
 //! the INSERT gives with each of its own.
 
+use crate::catalog::descriptor::Table;
 use crate::dml::prepared::Prepared;
 use crate::dml::returning::Returning;
 use crate::query::planner::Planner;
@@ -15,6 +16,32 @@ const XMAX: &str = "xmax";
 pub(super) static INSERTED: [Datum; 1] = [Datum::Oid(0)];
 pub(super) static UPDATED: [Datum; 1] = [Datum::Oid(1)];
 
+/// The RETURNING of an INSERT with a constant for `xmax`: to learn which of the table's columns it reads.
+pub(in crate::dml) fn as_constant(
+    insert: &ast::Insert,
+    table: &Table,
+) -> Result<Vec<ast::SelectItem>> {
+    let mut items = insert.returning.clone().unwrap_or_default();
+    if table.column_position(XMAX).is_none() {
+        let constant = crate::ddl::parse_expression("0::oid")?;
+        replace(&mut items, &constant);
+    }
+    Ok(items)
+}
+
+/// `false`: they have no `xmax`.
+fn replace(items: &mut Vec<ast::SelectItem>, by: &ast::Expr) -> bool {
+    let mut is_there = false;
+    let _ = syntax::walk::expressions_mut(items, |expr| {
+        if is_column(expr, XMAX) {
+            is_there = true;
+            expr.clone_from(by);
+        }
+        ControlFlow::<()>::Continue(())
+    });
+    is_there
+}
+
 /// The RETURNING of an INSERT.
 pub(super) fn returning(
     planner: &Planner<'_>,
@@ -24,14 +51,7 @@ pub(super) fn returning(
     declared: &mut Vec<Option<SqlType>>,
 ) -> Result<Option<Returning>> {
     let mut items = insert.returning.clone().unwrap_or_default();
-    let mut asks = false;
-    let _ = syntax::walk::expressions_mut(&mut items, |expr| {
-        if is_column(expr, XMAX) {
-            asks = true;
-            *expr = ast::Expr::Identifier(XMAX.into());
-        }
-        ControlFlow::<()>::Continue(())
-    });
+    let asks = replace(&mut items, &ast::Expr::Identifier(XMAX.into()));
     if !asks || target.table.column_position(XMAX).is_some() {
         return Returning::over_target(
             planner,
