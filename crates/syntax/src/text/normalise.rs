@@ -1,13 +1,14 @@
 //! Literals lifted out of statement text, so that `… WHERE id = 7` and `… WHERE id = 8` share a plan.
 //!
-//! A literal becomes a parameter only where a parameter means the same: not in ORDER BY or GROUP BY
-//! (where `1` is an ordinal), not as a type modifier (`numeric(10,2)`), not in `DATE '…'`, not after
+//! A literal becomes a parameter only where a parameter means the same: not in ORDER BY, GROUP BY or DISTINCT ON
+//! (where `1` is an ordinal) nor where it may repeat one of their expressions, not as a type modifier (`numeric(10,2)`), not in `DATE '…'`, not after
 //! LIMIT or OFFSET. Those stay in the text and so in the cache key. Statements other than
-//! SELECT, INSERT, UPDATE, DELETE, WITH and EXPLAIN of those, and such with parameters of their own, are left as they are.
+//! SELECT, INSERT, UPDATE, DELETE, WITH and EXPLAIN of those, and such with parameters of their own or grouping sets, are left as they are.
 
 use crate::keywords::Keyword as K;
 use crate::lexer::{Symbol, Token, TokenKind, tokens};
 use crate::literals;
+use std::collections::BTreeSet;
 use types::{Datum, Numeric, Result, SqlType};
 
 /// A lifted literal.
@@ -50,15 +51,17 @@ pub fn normalise(sql: &str) -> Result<Option<Normalised>> {
     if broken.is_some() || !tokens.get(verb).is_some_and(|it| verbs.contains(&it.kind)) {
         return Ok(None);
     }
+    let Some(keyed) = literals_of_keys(&tokens, sql) else {
+        return Ok(None);
+    };
     let mut explained_from = None;
     let mut key = String::with_capacity(sql.len() + 16);
     let mut literals = Vec::new();
-    let mut ordinals_mean_columns = false;
     for (index, token) in tokens.iter().enumerate() {
         let word = token.text(sql);
         let before = index.checked_sub(1).map(|i| tokens[i]);
         let liftable =
-            || index > verb && !ordinals_mean_columns && may_be_parameter(&tokens, index);
+            || index > verb && !keyed.has(index, word) && may_be_parameter(&tokens, index);
         if before.is_some_and(|b| b.end() != token.start()) {
             key.push(' ');
         }
@@ -89,14 +92,6 @@ pub fn normalise(sql: &str) -> Result<Option<Normalised>> {
                 let text = literals::text_of(*token, sql)?.unwrap_or_default();
                 literals.push(Literal::Text(text.into_owned()));
                 push_parameter(&mut key, literals.len(), "");
-            }
-            TokenKind::Keyword(K::By) => {
-                ordinals_mean_columns = true;
-                key.push_str(word);
-            }
-            TokenKind::Keyword(keyword) => {
-                ordinals_mean_columns &= !ENDS_BY.contains(&keyword);
-                key.push_str(word);
             }
             _ => key.push_str(word),
         }
@@ -133,18 +128,79 @@ fn push_parameter(key: &mut String, number: usize, mark: &str) {
     key.push_str(mark);
 }
 
-/// Words that end ORDER BY and its like.
+/// Reserved words that end ORDER BY and its like, outside of parentheses.
 const ENDS_BY: &[K] = &[
     K::Limit,
     K::Offset,
     K::Having,
     K::Returning,
     K::Union,
-    K::From,
+    K::Intersect,
+    K::Except,
     K::Where,
-    K::Rows,
-    K::Range,
 ];
+
+/// The literals in the lists of ORDER BY, GROUP BY, PARTITION BY and DISTINCT ON.
+#[derive(Default)]
+struct KeyLiterals<'s> {
+    /// The places of integers that are whole items.
+    ordinals: BTreeSet<usize>,
+    /// The others, as written. The planner finds a key in the select list by equality, which two parameters do not have.
+    words: BTreeSet<&'s str>,
+}
+
+impl KeyLiterals<'_> {
+    fn has(&self, index: usize, word: &str) -> bool {
+        self.ordinals.contains(&index) || self.words.contains(word)
+    }
+}
+
+/// `None`: there are grouping sets. A key of those is NULL in some rows wherever it is written, also if an ordinal names it.
+fn literals_of_keys<'s>(tokens: &[Token], sql: &'s str) -> Option<KeyLiterals<'s>> {
+    use {Symbol as S, TokenKind as T};
+    let kind = |at: usize| tokens.get(at).map_or(T::End, |token| token.kind);
+    let mut found = KeyLiterals::default();
+    // Within a list: the parentheses that have been opened since its beginning.
+    let mut depth: Option<usize> = None;
+    for (at, token) in tokens.iter().enumerate() {
+        let (before, after) = (kind(at.wrapping_sub(1)), kind(at + 1));
+        let Some(open) = depth else {
+            let is_on = [kind(at.wrapping_sub(2)), before, token.kind]
+                == [
+                    T::Keyword(K::Distinct),
+                    T::Keyword(K::On),
+                    T::Symbol(S::LeftParen),
+                ];
+            depth = (is_on || token.kind == T::Keyword(K::By)).then_some(0);
+            continue;
+        };
+        let ends_item = matches!(
+            after,
+            T::End | T::Keyword(_) | T::Symbol(S::Comma | S::RightParen)
+        );
+        let begins_item = matches!(
+            before,
+            T::Keyword(K::By) | T::Symbol(S::Comma | S::LeftParen)
+        );
+        match token.kind {
+            T::Symbol(S::LeftParen) => depth = Some(open + 1),
+            T::Symbol(S::RightParen) => depth = open.checked_sub(1),
+            T::Keyword(_) if before == T::Symbol(S::Dot) => {}
+            T::Keyword(K::Rollup | K::Cube | K::Sets) if after == T::Symbol(S::LeftParen) => {
+                return None;
+            }
+            T::Keyword(word) if open == 0 && ENDS_BY.contains(&word) => depth = None,
+            T::Integer if open == 0 && begins_item && ends_item => {
+                found.ordinals.insert(at);
+            }
+            T::Integer | T::Decimal | T::String => {
+                found.words.insert(token.text(sql));
+            }
+            _ => {}
+        }
+    }
+    Some(found)
+}
 
 /// Words after which a literal is an ordinary expression. After any other word (`date '…'`,
 /// `limit 5`, `interval '…'`) it stays.
@@ -265,6 +321,15 @@ mod tests {
                 "SELECT 1 FROM t ORDER BY 1, 2 LIMIT 3",
                 "SELECT $1/*i4*/ FROM t ORDER BY 1, 2 LIMIT 3",
             ),
+            (
+                "SELECT a % 2, 3 FROM t ORDER BY f(a FROM 2), 3",
+                "SELECT a % 2, $1/*i4*/ FROM t ORDER BY f(a FROM 2), 3",
+            ),
+            (
+                "SELECT DISTINCT ON (1) a, 1 FROM t",
+                "SELECT DISTINCT ON (1) a, $1/*i4*/ FROM t",
+            ),
+            ("SELECT a % 2 FROM t GROUP BY ROLLUP (1)", "-"),
             (
                 "SELECT a::numeric(10,2) FROM t",
                 "SELECT a::numeric(10,2) FROM t",
