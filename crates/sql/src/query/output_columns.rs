@@ -4,8 +4,8 @@ use super::binder::{Binder, Bound, OutputColumn};
 use super::casts::{cast_expr, one_of_several};
 use super::errors::from_datafusion;
 use super::scope::Typed;
-use datafusion::common::{Column, ScalarValue};
-use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
+use datafusion::common::Column;
+use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, LogicalPlanBuilder};
 use types::{Error, Result, SqlState, SqlType};
 
 impl Binder<'_> {
@@ -37,21 +37,9 @@ impl Binder<'_> {
         let mut columns = bound.columns;
         for (index, (column, ty)) in columns.iter_mut().zip(types).enumerate() {
             let value = Expr::Column(Column::new_unqualified(&column.internal));
-            let source = match (&column.ty, &bound.plan) {
-                (SqlType::Unknown, LogicalPlan::Projection(projection)) => {
-                    match projection.expr.get(index).map(unaliased) {
-                        Some(literal @ (Expr::Literal(..) | Expr::Placeholder(_))) => {
-                            literal.clone()
-                        }
-                        _ => value,
-                    }
-                }
-                // A NULL from below a sort or limit. As a column it would keep Arrow's type for NULL.
-                (SqlType::Unknown, plan) if plan.schema().field(index).data_type().is_null() => {
-                    Expr::Literal(ScalarValue::Null, None)
-                }
-                _ => value,
-            };
+            // As a column, an untyped NULL or parameter would keep Arrow's type for NULL.
+            let source = (column.ty == SqlType::Unknown).then(|| constant_at(&bound.plan, index));
+            let source = source.flatten().cloned().unwrap_or(value);
             let typed = self.coerce(Typed::new(source, column.ty.clone()), ty, false)?;
             let expr = one_of_several(cast_expr(typed.expr, &typed.ty, ty, false), ty);
             exprs.push(expr.alias(column.internal.clone()));
@@ -120,6 +108,28 @@ pub(crate) fn unqualified(plan: LogicalPlan, columns: &[OutputColumn]) -> Result
         .project(exprs)
         .and_then(|b| b.build())
         .map_err(from_datafusion)
+}
+
+/// The literal or parameter that a column of a query has in all rows, also from below the steps that end a SELECT.
+fn constant_at(plan: &LogicalPlan, index: usize) -> Option<&Expr> {
+    let input = *plan.inputs().first()?;
+    let is_set = |it: &Expr| matches!(it, Expr::GroupingSet(_));
+    let outputs = match plan {
+        LogicalPlan::Projection(projection) => &projection.expr,
+        LogicalPlan::Distinct(Distinct::On(on)) => &on.select_expr,
+        LogicalPlan::Aggregate(it) if !it.group_expr.iter().any(is_set) => &it.group_expr,
+        LogicalPlan::Distinct(Distinct::All(_))
+        | LogicalPlan::Sort(_)
+        | LogicalPlan::Limit(_)
+        | LogicalPlan::Filter(_)
+        | LogicalPlan::Window(_) => return constant_at(input, index),
+        _ => return None,
+    };
+    match unaliased(outputs.get(index)?) {
+        constant @ (Expr::Literal(..) | Expr::Placeholder(_)) => Some(constant),
+        Expr::Column(column) => constant_at(input, input.schema().maybe_index_of_column(column)?),
+        _ => None,
+    }
 }
 
 fn unaliased(expr: &Expr) -> &Expr {

@@ -170,9 +170,8 @@ impl Binder<'_> {
         }
         let types = || std::iter::once(&value.ty).chain(items.iter().map(|i| &i.ty));
         let common = match common_type(types(), "IN") {
-            // Only worth counts here, so numerics of several scales take the widest.
+            // Only worth counts here, so numerics of several scales take the widest. A string or a parameter may have any.
             Ok(SqlType::Numeric(_)) => types()
-                .filter(|ty| !matches!(ty, SqlType::Unknown))
                 .cloned()
                 .reduce(|a, b| wider_numeric(&a, &b))
                 .unwrap_or(SqlType::Numeric(None)),
