@@ -254,9 +254,10 @@ impl TableCodec {
 
     /// A key behind what all keys of its access path in one bucket begin with: what buckets are merged by.
     pub fn behind_prefix<'k>(&self, key: &'k [u8]) -> &'k [u8] {
-        let prefix = match self.buckets {
-            Some(_) => key::BUCKET_INDEX_PREFIX_LEN,
-            None => key::INDEX_PREFIX_LEN,
+        // A table with buckets may have indexes beside them.
+        let prefix = match (&self.buckets, key::split_index_prefix(key)) {
+            (Some(_), Some((_, key::BUCKETS_INDEX_ID, _))) => key::BUCKET_INDEX_PREFIX_LEN,
+            _ => key::INDEX_PREFIX_LEN,
         };
         &key[prefix.min(key.len())..]
     }

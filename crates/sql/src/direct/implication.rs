@@ -370,13 +370,19 @@ fn pairs<'s>(a: &'s Scalar, b: &'s Scalar) -> Option<Vec<(&'s Scalar, &'s Scalar
             },
         ) => (truth, negated) == (other, not),
         (
-            Like { kind, negated, .. },
+            Like {
+                kind,
+                negated,
+                escape,
+                ..
+            },
             Like {
                 kind: other,
                 negated: not,
+                escape: by,
                 ..
             },
-        ) => (kind, negated) == (other, not),
+        ) => (kind, negated, escape) == (other, not, by),
         (Case { operand: a, .. }, Case { operand: b, .. }) => a.is_some() == b.is_some(),
         (Cast { cast: a, .. }, Cast { cast: b, .. }) => {
             // Whether it was written matters only where there is a length to cut to.
