@@ -154,8 +154,9 @@ impl Encoder {
             (Some(old), None) => RowChange::Delete(old),
             (Some(old), Some(new)) => {
                 let mut columns = relation.columns.iter().zip(old.iter().zip(new));
-                let has_moved = columns.any(|(column, (old, new))| column.is_key && old != new);
-                RowChange::Update((relation.identity == b'f' || has_moved).then_some(old), new)
+                let needs_old = relation.identity == b'f'
+                    || columns.any(|(it, (old, new))| it.is_key && self.differ(it, old, new));
+                RowChange::Update(needs_old.then_some(old), new)
             }
             (None, None) => return Ok(()),
         };
@@ -206,6 +207,17 @@ impl Encoder {
         };
         self.say(Place::new(at, position::after(at)), Said::Commit);
         true
+    }
+
+    /// Also if they are equal and written differently, as `1` and `1.00` are: a client may know a row by the text of its key.
+    fn differ(&self, column: &Column, old: &Datum, new: &Datum) -> bool {
+        let text = |value: &Datum| value.to_text(&column.sql_type, &self.style);
+        match old {
+            Datum::Null | Datum::Int4(_) | Datum::Int8(_) | Datum::Text(_) | Datum::Uuid(_) => {
+                old != new
+            }
+            _ => old != new || text(old) != text(new),
+        }
     }
 
     fn next_change(&mut self, at: Timestamp) -> Place {
