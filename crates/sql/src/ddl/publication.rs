@@ -1,5 +1,6 @@
 //! CREATE, ALTER and DROP PUBLICATION: changes of a list in the database's descriptor. And REPLICA IDENTITY.
 
+mod narrowing;
 pub(super) mod parts;
 
 use super::DdlContext;
@@ -51,7 +52,9 @@ pub(super) async fn execute(
         PublicationStatement::Alter { name, change } => {
             let oid = owned(d, &ident(name))?;
             for publication in all.iter_mut().filter(|it| it.oid == oid) {
+                let before = publication.clone();
                 alter(d, publication, change).await?;
+                narrowing::refuse_after_writes(d, &before, publication).await?;
             }
             match change {
                 PublicationChange::Comment(_) => "COMMENT",
