@@ -1,7 +1,7 @@
 //! Columns with a rule of their own: what a write notes, and what is made of the notes of several versions.
 //!
 //! A cell that was written before its column had the rule has no note. It counts as if its version had given it all that it has, but
-//! has no sums: equal rows that two clusters had before they were joined are not added up.
+//! has no sums: equal rows that two clusters had before they were joined are not added up, nor is a copy of a row added to its original.
 
 use crate::rules::Rule;
 use crate::state::Written;
@@ -122,6 +122,10 @@ fn add_up(best: Held<'_>, all: &[Held<'_>]) -> (Value, Note) {
             _ => &[],
         }
     }
+    // The first state of a row may be that of a copy, whose value has the sums of the other versions in it already.
+    let is_first = best.0.dot == best.0.born && best.0.seen.is_empty() && best.1.note == Note::None;
+    let counted = all.iter().rfind(|it| is_first && !sums(it.1).is_empty());
+    let best = counted.copied().unwrap_or(best);
     let own = sums(best.1);
     let mut newest = BTreeMap::new();
     // A sum that the best version has seen and does not have was deleted with its row.

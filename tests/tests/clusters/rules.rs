@@ -184,3 +184,21 @@ fn three_clusters_in_a_chain_or_a_ring_count_each_increment_once() {
         });
     }
 }
+
+#[test]
+fn a_sum_is_not_added_to_its_copy_in_a_cluster_that_joins_later() {
+    tell(&[0, 0], |s| async move {
+        let rule = "SELECT phantom.set_conflict_rule('t', 'delta', 'n')";
+        s.everywhere("CREATE TABLE t (id int PRIMARY KEY, n int)")
+            .await;
+        s.at(0, &format!("{rule}; INSERT INTO t VALUES (1, 100)"))
+            .await;
+        s.at(1, "INSERT INTO t VALUES (1, 100)").await;
+        s.at(1, rule).await;
+        s.join("t").await;
+        s.expect(ROWS, &["1|100"]).await;
+        s.apart(&[(0, "UPDATE t SET n = n + 1"), (1, "UPDATE t SET n = n + 2")])
+            .await;
+        s.expect(ROWS, &["1|103"]).await;
+    });
+}
