@@ -282,3 +282,17 @@ async fn a_deferred_trigger_has_the_rights_of_its_owner_and_leaves_no_setting() 
         r#"{"(1,ann,f)","(2,ann,f)","(3,phantom,f)"}"#
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_truncate_of_partitions_and_of_the_table_that_they_refer_to_arrives() {
+    const TABLES: &str = "CREATE TABLE users (id int PRIMARY KEY); INSERT INTO users VALUES (1);
+        CREATE TABLE events (author int REFERENCES users) PARTITION BY LIST (author);
+        CREATE TABLE rest PARTITION OF events DEFAULT; INSERT INTO events VALUES (1)";
+    let (old, new) = tokio::join!(Server::with(TABLES), Server::with(TABLES));
+    old.run("CREATE PUBLICATION p FOR ALL TABLES").await;
+    new.run(&format!("{} WITH (copy_data = false)", old.subscription()))
+        .await;
+    old.run("TRUNCATE users CASCADE").await;
+    until(&new.client, "SELECT count(*) FROM users", 0).await;
+    assert_eq!(new.rows("events").await, "{}");
+}

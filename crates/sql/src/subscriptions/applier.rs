@@ -1,9 +1,10 @@
 //! Applies the changes of a stream in the open transaction of a session.
 
 use super::publisher::unexpected;
-use super::target::{Form, Target, list, table_named};
+use super::target::{Form, Target, list, qualified, table_named};
 use crate::catalog::descriptor::ObjectId;
 use crate::instance::Instance;
+use crate::pg_catalog::relations::schema_name;
 use crate::session::applying::ApplyingSession;
 use crate::session::prepared::Prepared;
 use logical::{Change, Field, PublishedTable};
@@ -143,7 +144,8 @@ impl<'a> Applier<'a> {
             targets.len() == ids.len() && targets.iter().all(|it| it.table.owner == *owner)
         };
         if let Some(owner) = owner.filter(is_whole) {
-            let names = list(targets.iter().map(|it| it.alone()));
+            let names = targets.iter().map(|it| it.alone());
+            let names = list(names.chain(self.referring_parents(&targets)));
             let identity = if restarts_identity {
                 "RESTART"
             } else {
@@ -174,6 +176,31 @@ impl<'a> Applier<'a> {
             done += rows;
         }
         Ok(())
+    }
+
+    /// The names of the partitioned tables that refer to one of these, and have no other partitions. TRUNCATE must name them too,
+    /// and a publisher names only partitions.
+    fn referring_parents(&self, targets: &[Arc<Target>]) -> BTreeSet<String> {
+        let catalog = self.instance.catalog.current();
+        let oids = BTreeSet::from_iter(targets.iter().map(|it| it.table.oid));
+        let referred = targets
+            .iter()
+            .flat_map(|it| catalog.with_ancestors(&it.table));
+        let referring = referred.flat_map(|it| catalog.referencing_tables(it.oid));
+        let parents = BTreeMap::from_iter(
+            referring
+                .filter(|it| it.partitioning.is_some())
+                .map(|it| (it.oid, it)),
+        );
+        let emptied = parents.into_values().filter(|it| {
+            catalog
+                .leaves(it)
+                .iter()
+                .all(|leaf| oids.contains(&leaf.oid))
+        });
+        emptied
+            .map(|it| qualified(&schema_name(&catalog, it.schema), &it.name))
+            .collect()
     }
 
     /// Whether it has written a row.
