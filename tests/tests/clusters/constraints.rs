@@ -241,3 +241,33 @@ fn children_of_a_parent_that_nobody_has_deleted_stay_at_their_source() {
         s.expect(all, &["1|1", "5|1"]).await;
     });
 }
+
+#[test]
+fn values_that_a_rejection_has_left_in_a_row_remove_nothing_at_the_source() {
+    tell(&[0, 0], |s| async move {
+        s.everywhere(
+            "CREATE TYPE step AS ENUM ('open'); CREATE TABLE lists (id int PRIMARY KEY);
+             CREATE TABLE jobs (id int PRIMARY KEY, place int UNIQUE, list int REFERENCES lists, step step)",
+        )
+        .await;
+        s.at(0, "INSERT INTO lists VALUES (1), (2); INSERT INTO jobs VALUES (1, 1), (2, 2), (3, 3); UPDATE jobs SET list = 1 WHERE id = 3").await;
+        s.join("lists, jobs").await;
+        let new_step = "ALTER TYPE step ADD VALUE 'done'";
+        s.at(0, new_step).await;
+        s.at(
+            0,
+            "UPDATE jobs SET place = -place, list = 2, step = 'done' WHERE id <> 2;
+             UPDATE jobs SET place = 1 WHERE id = 2; DELETE FROM lists WHERE id = 1",
+        )
+        .await;
+        s.expect("SELECT DISTINCT kind FROM phantom.conflicts", &["rejected"])
+            .await;
+        let all = "SELECT id, place, list FROM jobs ORDER BY id";
+        assert_eq!(s.at(1, all).await, ["1|1|null", "2|2|null"]);
+        s.at(1, new_step).await;
+        for id in 1..=3 {
+            s.at(1, &format!("SELECT phantom.replay_conflict(id) FROM phantom.conflicts WHERE key->>'id' = '{id}'")).await;
+        }
+        s.expect(all, &["1|-1|2", "2|1|null", "3|-3|2"]).await;
+    });
+}

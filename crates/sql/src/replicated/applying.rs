@@ -57,8 +57,8 @@ pub(crate) struct Applier<'a> {
     contexts: &'a BTreeMap<ObjectId, StatementContext>,
     /// The table in which a lock was asked for last.
     current: ObjectId,
-    /// Complete rows that are not in their tables.
-    pub(super) displaced: Vec<(ObjectId, Row)>,
+    /// Complete rows that are not in their tables, each with the one that was there.
+    pub(super) displaced: Vec<(ObjectId, Row, Option<Row>)>,
     /// Rows that may have no parent.
     pub(super) doubtful: VecDeque<Doubtful>,
     pub(super) memory: KeptRows,

@@ -10,12 +10,14 @@
 //! take the earliest time that they can, to win against no client. A removed row is in its conflict's record, and can be replayed.
 //!
 //! A parent is *gone* if its state says so. One that this cluster has rejected, or that never was, is no reason to touch the row in
-//! other clusters: the same is done to it here alone, and recorded as a rejection.
+//! other clusters: the same is done to it here alone, and recorded as a rejection. Nor are the values that a row has only because
+//! this cluster has rejected its change: it does not lose its state for them, and a row that needs one of them is rejected, too.
 
 use super::applying::{Applier, Doubtful, Slot, forbids, misfit, states_of};
 use super::states::{CONFLICTS, STYLE, States, state_of};
 use crate::access::Actor;
 use crate::catalog::descriptor::{ObjectId, ReferentialAction};
+use crate::ddl::columns_needed;
 use crate::dml::key_types::Link;
 use crate::dml::prepared::{Outgoing, Prepared};
 use replication::conflict::{Kind, Status};
@@ -25,12 +27,12 @@ use types::{Datum, Error, Result, Row, SqlState, SqlType, key};
 
 impl Applier<'_> {
     pub(super) async fn repair(&mut self) -> Result<()> {
-        for (table, row) in std::mem::take(&mut self.displaced) {
+        for (table, row, old) in std::mem::take(&mut self.displaced) {
             let prepared = self.set.get(table)?;
             let ctx = self.context(prepared);
             ctx.pace().await?;
             let _actor = ctx.call_as(Actor::Owner(prepared.table.owner));
-            self.put_back(prepared, row).await?;
+            self.put_back(prepared, row, old).await?;
         }
         if !self.doubtful.is_empty() {
             self.txn.restart_statement().await?;
@@ -46,7 +48,7 @@ impl Applier<'_> {
     }
 
     /// A displaced row. Those that have its unique values now have them for good.
-    async fn put_back(&mut self, prepared: &Prepared, row: Row) -> Result<()> {
+    async fn put_back(&mut self, prepared: &Prepared, row: Row, old: Option<Row>) -> Result<()> {
         let states = states_of(prepared);
         let slot = self
             .slot(prepared, prepared.codec.row_key(&row).into())
@@ -61,11 +63,17 @@ impl Applier<'_> {
                 .ok_or_else(|| Error::corrupt("an index entry has no row"))?;
             let (other_key, other_state) = self.state_of_row(prepared, &other).await?;
             let [own, others] = [&state, &other_state].map(|it| standing(it, &states.rules));
+            let index = &prepared.table.indexes[index];
+            let (name, columns) = (&index.name, columns_needed(&prepared.table, index)?);
+            if states.is_behind(&other, &other_state, |at| columns.contains(at)) {
+                let holder = states.key_text(&states.cells(&other));
+                let message = format!("row {holder} still has its value in unique index {name}");
+                let error = Error::new(SqlState::UNIQUE_VIOLATION, message);
+                self.reject(prepared, &key, own.winner, &error).await?;
+                return self.restore(prepared, slot, old, key).await;
+            }
             let outcome = |winner: &Row| {
-                let (name, winner) = (
-                    &prepared.table.indexes[index].name,
-                    states.key_text(&states.cells(winner)),
-                );
+                let winner = states.key_text(&states.cells(winner));
                 format!(
                     "row {winner} has the same value in unique index {name}, so this one is removed, and can be replayed"
                 )
@@ -93,6 +101,24 @@ impl Applier<'_> {
         }
         self.write(prepared, slot, Some(row), &(prepared.table.oid, key))
             .await
+    }
+
+    /// Gives the empty place of a displaced row what it had, if the table still takes that. `key`: of its state.
+    async fn restore(
+        &mut self,
+        prepared: &Prepared,
+        slot: Slot,
+        old: Option<Row>,
+        key: Key,
+    ) -> Result<()> {
+        if let Some(mut old) = old
+            && misfit(self.complete(prepared, &mut old).await)?.is_ok()
+            && self.holders(prepared, &slot, &old).await?.is_empty()
+        {
+            let cause = (prepared.table.oid, key);
+            self.write(prepared, slot, Some(old), &cause).await?;
+        }
+        Ok(())
     }
 
     async fn look_for_parents(&mut self, prepared: &Prepared, doubtful: Doubtful) -> Result<()> {
@@ -160,10 +186,12 @@ impl Applier<'_> {
         let Some(states) = &prepared.states else {
             return Ok(false);
         };
-        if self.may_be_gone(prepared, outgoing, row).await? {
+        let (key, state) = self.state_of_row(prepared, row).await?;
+        if !states.is_behind(row, &state, |at| outgoing.key.columns.contains(at))
+            && self.may_be_gone(prepared, outgoing, row).await?
+        {
             return Ok(false);
         }
-        let (key, state) = self.state_of_row(prepared, row).await?;
         let message = format!("its parent is not in table \"{}\"", outgoing.parent.name);
         let error = Error::new(SqlState::FOREIGN_KEY_VIOLATION, message);
         let version = standing(&state, &states.rules).winner;

@@ -33,7 +33,13 @@ impl Applier<'_> {
         let version = shown.as_ref().map_or(newest, |it| it.winner);
         let blank = match misfit(states.key_row(&newest.cells))? {
             Ok(blank) if states.state_key(&blank) == key => blank,
-            Ok(_) => return Err(violation("a state has the key of another row")),
+            Ok(_) => {
+                let hint = format!(
+                    "The primary key of table \"{}\" needs the same collation in all clusters.",
+                    prepared.table.name
+                );
+                return Err(violation("a state has the key of another row").hint(hint));
+            }
             Err(_) if shown.is_none() => return Ok(false),
             Err(error) => return self.reject(prepared, key, version, &error).await,
         };
@@ -92,9 +98,11 @@ impl Applier<'_> {
         let cause = (prepared.table.oid, key.clone());
         match new {
             Some(new) if !self.holders(prepared, &slot, &new).await?.is_empty() => {
+                let old = slot.row.clone();
                 self.write(prepared, slot, None, &cause).await?;
                 self.memory.add(std::slice::from_ref(&new))?;
-                self.displaced.push((prepared.table.oid, new));
+                self.memory.add(old.as_slice())?;
+                self.displaced.push((prepared.table.oid, new, old));
             }
             new => self.write(prepared, slot, new, &cause).await?,
         }

@@ -221,6 +221,21 @@ impl States {
         Ok(missing)
     }
 
+    /// Whether a row of the table is not what its state says in one of some columns, as after a rejection. That is known only of a
+    /// state with one version: of several, a function or a check may have made another row.
+    pub fn is_behind(&self, row: &Row, state: &State, matters: impl Fn(&usize) -> bool) -> bool {
+        let [version] = state.versions() else {
+            return false;
+        };
+        let differs = |(id, at): &(ColumnId, usize)| {
+            version.cell(*id).is_some_and(|cell| {
+                let wanted = self.datum(&cell.value, *at);
+                !wanted.is_ok_and(|it| self.value(&it, *at) == self.text(row, *at))
+            })
+        };
+        !version.is_live() || self.columns.iter().any(|it| matters(&it.1) && differs(it))
+    }
+
     pub fn cells(&self, row: &[Datum]) -> Vec<Cell> {
         let columns = self.columns.iter();
         Vec::from_iter(columns.map(|(id, at)| Cell::new(*id, self.text(row, *at))))
