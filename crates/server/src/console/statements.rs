@@ -121,7 +121,7 @@ async fn converse(mut session: Session, script: &Script, limit: Duration) -> Ans
         session.forbid_writes();
     }
     let mut answer = Answer::default();
-    let outcome = answer.gather(&mut session, &script.sql).await;
+    let outcome = answer.gather(&mut session, script).await;
     answer.take_notices(&mut session);
     if let Err(error) = outcome {
         let error = match error.state {
@@ -148,7 +148,8 @@ async fn converse(mut session: Session, script: &Script, limit: Duration) -> Ans
 }
 
 impl Answer {
-    async fn gather(&mut self, session: &mut Session, sql: &str) -> Result<()> {
+    async fn gather(&mut self, session: &mut Session, script: &Script) -> Result<()> {
+        let sql = &script.sql;
         // Unlike a message at the SQL port, JSON can have a zero byte.
         types::encoding::utf8_text(sql.as_bytes())?;
         if sql.len() >= LONG_MESSAGE_BYTES {
@@ -170,12 +171,8 @@ impl Answer {
                     ..Outcome::default()
                 },
                 Response::Rows { set, tag } => {
-                    let ready = match &set.rows {
-                        RowSource::Ready(rows) => Some(rows.len()),
-                        RowSource::Stream(_) => None,
-                    };
-                    let mut outcome = self.rows(session, set).await?;
-                    outcome.tag = tag.with_count(ready.unwrap_or(outcome.rows.len()) as u64);
+                    let (mut outcome, count) = self.rows(session, set, script.write).await?;
+                    outcome.tag = tag.with_count(count as u64);
                     outcome
                 }
                 Response::CopyIn(_) | Response::CopyOut { .. } => {
@@ -187,9 +184,16 @@ impl Answer {
         }
     }
 
-    /// As many as there is room for. A query that has more is not run to its end.
-    async fn rows(&mut self, session: &mut Session, set: RowSet) -> Result<Outcome> {
+    /// As many as there is room for, and the number for their tag. A query that has more is run to its end only if the request
+    /// `writes`: the rest may have effects, or an error that undoes those of other statements.
+    async fn rows(
+        &mut self,
+        session: &mut Session,
+        set: RowSet,
+        writes: bool,
+    ) -> Result<(Outcome, usize)> {
         let RowSet { columns, rows } = set;
+        let counts_all = writes || matches!(rows, RowSource::Ready(_));
         let mut outcome = Outcome::default();
         for column in columns.iter() {
             self.bytes += CELL_BYTES + column.name.len();
@@ -210,12 +214,22 @@ impl Answer {
             RowSource::Ready(rows) => futures::stream::iter([Ok(RowChunk::Rows(rows))]).boxed(),
             RowSource::Stream(chunks) => chunks,
         };
+        let (mut count, mut is_full) = (0, false);
         while let Some(chunk) = limit.hold(chunks.next()).await {
-            for piece in chunk?.pieces(ROWS_PER_PAUSE) {
+            let chunk = chunk?;
+            count += match &chunk {
+                RowChunk::Rows(rows) => rows.len(),
+                RowChunk::Batch(batch) => batch.num_rows(),
+            };
+            if is_full {
+                compute::make_way().await;
+                continue;
+            }
+            'pieces: for piece in chunk.pieces(ROWS_PER_PAUSE) {
                 for row in piece.into_rows(&columns)? {
                     if outcome.rows.len() >= MAX_ROWS || self.bytes >= MAX_ANSWER_BYTES {
-                        outcome.truncated = true;
-                        return Ok(outcome);
+                        (outcome.truncated, is_full) = (true, true);
+                        break 'pieces;
                     }
                     let mut values = Vec::with_capacity(row.len());
                     for (datum, column) in row.iter().zip(columns.iter()) {
@@ -231,8 +245,12 @@ impl Answer {
                     compute::make_way().await;
                 }
             }
+            if is_full && !counts_all {
+                count = outcome.rows.len();
+                break;
+            }
         }
-        Ok(outcome)
+        Ok((outcome, count))
     }
 
     /// Counts a value, and cuts it if it is too long or the answer is full.

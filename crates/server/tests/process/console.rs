@@ -202,6 +202,12 @@ async fn no_text_makes_a_reading_request_write() {
     assert_eq!(write("COPY t FROM STDIN")["error"]["code"], "0A000");
     let failed = write("INSERT INTO t VALUES (1); SELECT 1 / 0");
     assert_eq!(failed["error"]["code"], "22012");
+    // Also among the rows that are not shown.
+    let late = "SELECT 1 / (40000 - g) FROM generate_series(1, 40000) g";
+    let failed = write(&format!("INSERT INTO t VALUES (1); {late}"));
+    assert_eq!(failed["error"]["code"], "22012");
+    let many = write("SELECT generate_series(1, 30000)");
+    assert_eq!(many["results"][0]["tag"], "SELECT 30000");
     assert_eq!(number(&client, "SELECT count(*) FROM t").await, 0);
 
     let done = write("INSERT INTO t VALUES (7); SELECT id, NULL::text AS n FROM t");
