@@ -126,3 +126,21 @@ fn an_idle_launcher_follows_the_lease_without_a_reboot_and_writes_nothing() {
     };
     simulate(1, &options, Arc::new(Mover::default())).unwrap_or_else(|it| panic!("{it}"));
 }
+
+#[test]
+fn each_time_of_a_list_comes_once_when_summer_time_begins_and_ends() {
+    let moments = |cron, from_seconds: i64| {
+        let from = from_seconds * 1_000_000;
+        let mut it = saga::Schedule::new(cron, "Europe/Berlin", saga::Missed::Skip, from).unwrap();
+        [(); 2].map(|()| {
+            let moment = it.fire(it.next_micros.unwrap()).unwrap();
+            saga::Schedule::key("", moment.unwrap())[6..17].to_owned()
+        })
+    };
+    // Midnight of UTC on the two days in 2027.
+    let (spring, autumn) = (1_806_192_000, 1_824_940_800);
+    let (list, star) = ("30 2,14 * * *", "30 * * * *");
+    assert_eq!(moments(list, spring), ["03-28T01:00", "03-28T12:30"]);
+    assert_eq!(moments(list, autumn), ["10-31T00:30", "10-31T13:30"]);
+    assert_eq!(moments(star, autumn), ["10-31T00:30", "10-31T01:30"]);
+}

@@ -1,12 +1,14 @@
 //! Which moments of a cron pattern are due.
 //!
 //! A [`Schedule`] remembers its next moment. A driver that stores it in the transaction that starts a moment's work has each moment
-//! once. Patterns and changes of summer time are as `croner` has them, which follows Vixie cron.
+//! once. Patterns are as `croner` has them, and changes of summer time as in Vixie cron: a time of day comes once on those days too,
+//! unless the pattern has a star or a step in it.
 
 use crate::invalid;
 use chrono::{DateTime, SecondsFormat};
 use chrono_tz::Tz;
 use croner::Cron;
+use croner::parser::{CronParser, FixedTimeRule};
 use serde::{Deserialize, Serialize};
 use types::Result;
 
@@ -104,7 +106,9 @@ impl Moments {
                 "A pattern has at most {MAX_PATTERN_BYTES} characters of ASCII."
             )));
         }
-        let pattern = cron.parse::<Cron>().map_err(|why| wrong(why.to_string()))?;
+        let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard);
+        let pattern = parser.build().parse(cron);
+        let pattern = pattern.map_err(|why| wrong(why.to_string()))?;
         let zone = time_zone.parse().map_err(|_| {
             invalid(format!("time zone \"{time_zone}\" not recognized"))
                 .hint("Use a name of pg_timezone_names, such as \"Europe/Berlin\".")

@@ -68,7 +68,7 @@ impl Timing {
             [minute, hour, day, month, weekday, ..] => {
                 // Either the day or the weekday must fit, unless one of them begins with a star.
                 let needs_both = day.starts_with('*') || weekday.starts_with('*');
-                let (minute, hour) = (listed(&field(minute, 0)?), listed(&field(hour, 1)?));
+                let (minute, hour) = (of_clock(minute, 0)?, of_clock(hour, 1)?);
                 let (months, weekday) = (field(month, 3)?, listed(&field(weekday, 4)?));
                 let (first_day, day) = match day {
                     "$" => (1, "L".to_owned()),
@@ -113,6 +113,16 @@ fn field(text: &str, place: usize) -> Option<BTreeSet<usize>> {
     (!values.is_empty()).then_some(values)
 }
 
+/// Minutes or hours. A star stays: it says that the job also runs in the hour that comes twice when summer time ends.
+fn of_clock(text: &str, place: usize) -> Option<String> {
+    let values = field(text, place)?;
+    let is_star = text.starts_with('*') && !text.contains([',', '+']);
+    Some(match is_star {
+        true => text.to_owned(),
+        false => listed(&values),
+    })
+}
+
 fn listed(values: &BTreeSet<usize>) -> String {
     Vec::from_iter(values.iter().map(usize::to_string)).join(",")
 }
@@ -139,5 +149,15 @@ mod tests {
             assert_eq!(next, Ok(Some((day - 1) * DAY_MICROS)), "{text}");
         }
         assert!(matches!(Timing::parse("0 0 31 2,4 *"), Ok(Timing::Never)));
+    }
+
+    #[test]
+    fn a_job_with_a_star_runs_in_the_hour_that_comes_twice() {
+        // 2027-10-31 00:59 UTC: the last minute of summer time.
+        let last = 1_824_944_340 * SECOND_MICROS;
+        for text in ["* * * * *", "*/10 2 * * *", "@hourly"] {
+            let next = Timing::parse(text).and_then(|it| it.after(last, "Europe/Berlin"));
+            assert_eq!(next, Ok(Some(last + 60 * SECOND_MICROS)), "{text}");
+        }
     }
 }
