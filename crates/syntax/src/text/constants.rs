@@ -3,6 +3,7 @@
 //! Unlike [`super::normalise()`] this takes every constant out, since the result is never run. A text and its key in the plan cache
 //! give the same. No string and no comment is left, and so no password.
 
+use super::secrets::{has_settings, may_hold_secret, without_backup_options};
 use crate::keywords::Keyword as K;
 use crate::lexer::{Symbol as S, Token, TokenKind as T, tokenize};
 use std::collections::BTreeMap;
@@ -40,7 +41,7 @@ enum Numbers {
 
 /// Lists of values, and rows of VALUES that are like the first, count as one whatever their length.
 pub fn without_constants(sql: &str) -> Result<WithoutConstants> {
-    let sql = &*super::secrets::without_backup_options(sql);
+    let sql = &*without_backup_options(sql);
     let words = words(sql)?;
     let mut out = WithoutConstants::default();
     let (mut parameters, mut count) = (BTreeMap::new(), 0);
@@ -107,6 +108,9 @@ fn words(sql: &str) -> Result<Vec<Word>> {
         (T::Keyword(K::Savepoint | K::Release | K::Deallocate), _)
             | (T::Keyword(K::Rollback), T::Keyword(K::To))
     );
+    // The value of a setting needs no quotes.
+    let is_set = kind(0) == T::Keyword(K::Set) || is_definition && has_settings(kind(1));
+    let sets_secret = is_set && may_hold_secret(sql);
     let mut words: Vec<Word> = Vec::with_capacity(tokens.len());
     let (mut numbers, mut outer) = (Numbers::Values, Vec::new());
     for (at, token) in tokens.iter().copied().enumerate() {
@@ -116,6 +120,7 @@ fn words(sql: &str) -> Result<Vec<Word>> {
         let is_value = match token.kind {
             T::Parameter => true,
             other if is_string(other) => true,
+            _ if sets_secret && matches!(back(1), T::Symbol(S::Equal) | T::Keyword(K::To)) => true,
             _ if is_definition => false,
             _ if is_number => match numbers {
                 Numbers::Values => true,

@@ -11,7 +11,7 @@ use crate::lexer::{Symbol, Token, TokenKind as T, tokens};
 use std::borrow::Cow;
 
 /// Parts of words that speak of secrets.
-const SIGNS: [&str; 11] = [
+const SIGNS: [&str; 12] = [
     "passw",
     "passphrase",
     "secret",
@@ -23,6 +23,8 @@ const SIGNS: [&str; 11] = [
     "api_key",
     "api-key",
     "access_key",
+    // MySQL's and Oracle's way to give a password, which fails here and so is logged.
+    "identified by",
 ];
 
 const HIDDEN: &str = "'***'";
@@ -98,6 +100,12 @@ pub(super) fn without_backup_options(sql: &str) -> Cow<'_, str> {
     Cow::Owned(shown + &sql[copied..])
 }
 
+/// Whether ALTER of this can store a setting.
+pub(super) fn has_settings(kind: T) -> bool {
+    use K::{Database, Group, Role, System, User};
+    matches!(kind, T::Keyword(Role | User | Group | Database | System))
+}
+
 fn without_strings(sql: &str) -> Cow<'_, str> {
     if !may_hold_secret(sql) {
         return Cow::Borrowed(sql);
@@ -107,17 +115,19 @@ fn without_strings(sql: &str) -> Cow<'_, str> {
     };
     let (mut out, mut end) = (String::with_capacity(sql.len()), 0);
     // What the statement is, and where it begins.
-    let (mut is_of_role, mut sets, mut first, mut before) = (false, false, 0, T::End);
+    let (mut is_of_role, mut may_set, mut sets) = (false, false, false);
+    let (mut first, mut before) = (0, T::End);
     for (at, token) in tokens.into_iter().enumerate() {
         if token.kind != T::End && token.start() > end && at > 0 {
             out.push(' ');
         }
         if before == T::Symbol(Symbol::Semicolon) {
-            (is_of_role, sets, first) = (false, false, at);
+            (is_of_role, may_set, sets, first) = (false, false, false, at);
         }
         is_of_role |=
             at == first + 1 && matches!(token.kind, T::Keyword(K::Role | K::User | K::Group));
-        sets |= token.kind == T::Keyword(K::Set) && (at == first || is_of_role);
+        may_set |= at == first + 1 && before == T::Keyword(K::Alter) && has_settings(token.kind);
+        sets |= token.kind == T::Keyword(K::Set) && (at == first || is_of_role || may_set);
         // Whoever has forgotten the quotes may have written any number of tokens.
         let is_value = matches!(before, T::Symbol(Symbol::Equal) | T::Keyword(K::To));
         let is_bare = (is_of_role && before == T::Keyword(K::Password) || sets && is_value)
