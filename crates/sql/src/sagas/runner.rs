@@ -151,7 +151,7 @@ impl Runner {
         if began_nanos >= self.poll_nanos {
             self.look_from(self.polled_micros.unwrap_or(now).min(now) - OVERLAP_MICROS);
             (self.polled_micros, self.poll_nanos) = (Some(now), began_nanos + POLL_NANOS);
-            self.drop_idle_sessions(began_nanos);
+            self.tend_sessions(began_nanos);
         }
         if self.partition.drivers.lock().makes_room(began_nanos) {
             let sweeps = began_nanos >= self.sweep_nanos;
@@ -253,11 +253,13 @@ impl Runner {
         true
     }
 
-    /// A session keeps its instance alive.
-    fn drop_idle_sessions(&self, now_nanos: u64) {
+    /// A session keeps its instance alive. Under steady work none ends, which would hand its counts in.
+    fn tend_sessions(&self, now_nanos: u64) {
+        let mut sessions = self.partition.sessions.lock();
         if now_nanos.saturating_sub(self.busy_nanos) >= IDLE_NANOS {
-            self.partition.sessions.lock().clear();
+            sessions.clear();
         }
+        sessions.iter().for_each(StepSession::hand_in_counts);
     }
 }
 

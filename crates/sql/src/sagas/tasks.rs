@@ -32,7 +32,10 @@ pub(super) struct Tasks<'a> {
 
 /// Whether an error says nothing about the work itself, so that it may go better next time.
 pub(super) fn passes(error: &Error) -> bool {
-    crate::session::worker::passes(error) || error.state == SqlState::DISK_FULL
+    // Only dblink and foreign tables say so: of a server that refuses them, or a connection that was never made.
+    let is_of_other_server = matches!(&error.state.0, b"08001" | b"08003");
+    !is_of_other_server
+        && (crate::session::worker::passes(error) || error.state == SqlState::DISK_FULL)
 }
 
 impl Tasks<'_> {

@@ -114,6 +114,8 @@ impl StepSession {
         };
         let output = match ended {
             Some(output) if !cancel.is_canceled() => output?,
+            // That limit is the owner's, not the step's.
+            Some(Err(error)) if error.state == SqlState::TRANSACTION_TIMEOUT => return Err(error),
             _ => {
                 cancel.cancel();
                 let message = Failure::timeout(self.timeout);
@@ -129,6 +131,11 @@ impl StepSession {
             session.begin_statement().await?;
         }
         Ok(output)
+    }
+
+    /// Gives what it has counted to the node, which asks only the sessions of clients for that.
+    pub fn hand_in_counts(&self) {
+        self.session.instance.take_over(&self.session.shared.tally);
     }
 
     /// Rolls back what is open. `false`: the step has left something in the session that the next one must not find.
