@@ -34,6 +34,7 @@ mod merge;
 mod names;
 mod parser;
 pub mod procedural;
+pub mod qualifiers;
 mod query;
 mod session;
 pub mod sql_json;

@@ -291,15 +291,13 @@ impl VisitorMut for Binder<'_, '_> {
 
     /// A relation that is renamed gets an alias, so `schema.table.column` loses its schema. A table or sequence that a constant names gets its own.
     fn pre_visit_expr(&mut self, expr: &mut ast::Expr) -> ControlFlow<Error> {
-        if let ast::Expr::CompoundIdentifier(path) = expr
-            && let [schema, table, _] = path.as_slice()
-            && self
-                .d
-                .resolve(Some(&ident(schema)), &ident(table))
-                .is_some()
-        {
-            path.remove(0);
-        }
+        syntax::qualifiers::replace(expr, |path| match *path {
+            [schema, table] => {
+                let found = self.d.resolve(Some(&ident(schema)), &ident(table));
+                found.map(|_| table.clone())
+            }
+            _ => None,
+        });
         super::sequence::rename_in_constant(expr, |schema, name| {
             let found = self.d.resolve(schema, name)?;
             if !matches!(found, Relation::Sequence(_) | Relation::Table(_)) {

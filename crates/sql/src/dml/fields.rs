@@ -3,7 +3,9 @@
 use crate::catalog::descriptor::Table;
 use crate::ddl::quote_ident;
 use crate::query::names::object_name;
-use sqlparser::ast::{Assignment, AssignmentTarget, Ident};
+use sqlparser::ast::{
+    Assignment, AssignmentTarget, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
+};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use types::{Error, Result, SqlState, SqlType};
@@ -32,7 +34,7 @@ pub(super) fn as_whole_columns<'a>(
     }
     let of = quote_ident(alias);
     let mut whole = Vec::new();
-    let mut records: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    let mut records: BTreeMap<String, Vec<Expr>> = BTreeMap::new();
     for assignment in assignments {
         let Some((column, own, field)) = field_of(assignment) else {
             whole.push(assignment.clone());
@@ -43,16 +45,32 @@ pub(super) fn as_whole_columns<'a>(
             Error::new(SqlState::UNDEFINED_COLUMN, message)
         })?;
         let old = |(name, _): &(String, _)| {
-            format!("({of}.{}).{}", quote_ident(&column), quote_ident(name))
+            syntax::expression(&format!(
+                "({of}.{}).{}",
+                quote_ident(&column),
+                quote_ident(name)
+            ))
         };
-        let old = own.fields().iter().map(old).collect();
-        records.entry(column).or_insert(old)[at] = assignment.value.to_string();
+        let old = own.fields().iter().map(old).collect::<Result<_>>()?;
+        records.entry(column).or_insert(old)[at] = assignment.value.clone();
     }
     for (column, values) in records {
         whole.push(Assignment {
             target: AssignmentTarget::ColumnName(vec![Ident::with_quote('"', column)].into()),
-            value: syntax::expression(&format!("ROW({})", values.join(", ")))?,
+            value: row_of(values)?,
         });
     }
     Ok(Cow::Owned(whole))
+}
+
+/// Not by way of their texts, which lack the marks that say whose rights count.
+fn row_of(values: Vec<Expr>) -> Result<Expr> {
+    let mut row = syntax::expression("ROW(NULL)")?;
+    if let Expr::Function(call) = &mut row
+        && let FunctionArguments::List(list) = &mut call.args
+    {
+        let values = values.into_iter().map(FunctionArgExpr::Expr);
+        list.args = values.map(FunctionArg::Unnamed).collect();
+    }
+    Ok(row)
 }

@@ -7,11 +7,10 @@ use super::change::target_relation;
 use crate::query::names::{fold, object_name};
 use crate::query::planner::Planner;
 use sqlparser::ast::{
-    self, FunctionArg, FunctionArgExpr, FunctionArguments, OutputClause, SelectItem,
-    SelectItemQualifiedWildcardKind as Star, TableFactor,
+    self, OutputClause, SelectItem, SelectItemQualifiedWildcardKind as Star, TableFactor,
 };
 use std::ops::ControlFlow;
-use syntax::walk;
+use syntax::{qualifiers, walk};
 
 /// `None`: the statement stays as it is.
 pub(super) fn shortened(
@@ -29,16 +28,20 @@ pub(super) fn shortened(
     };
     let target = oid_in(before.last().map(String::as_str))?;
     let is_own_schema = |schema: &str| oid_in(Some(schema)) == Some(target);
-    let found = walk::expressions(statement, |expr| match expr {
-        ast::Expr::CompoundIdentifier(parts) if is_long(parts, name, &is_own_schema) => {
-            ControlFlow::Break(fold(&parts[0]))
-        }
-        _ => ControlFlow::Continue(()),
+    let short = |path: &[&ast::Ident]| without_schema(path, name, &is_own_schema);
+    let schema_of = |path: Vec<&ast::Ident>| short(&path).map(|_| fold(path[0]));
+    let in_expression = walk::expressions(statement, |expr| {
+        let found = qualifiers::of(expr).into_iter().find_map(schema_of);
+        found.map_or(ControlFlow::Continue(()), ControlFlow::Break)
     });
-    let schema = found.break_value();
-    if schema.is_none() && !has_long_star(statement) {
-        return None;
-    }
+    let schema = in_expression.break_value().or_else(|| {
+        returned(statement).iter().find_map(|item| match item {
+            SelectItem::QualifiedWildcard(Star::ObjectName(table), _) => {
+                schema_of(qualifiers::parts(table))
+            }
+            _ => None,
+        })
+    })?;
     let mut statement = statement.clone();
     let mut namesakes = Namesakes {
         name,
@@ -48,12 +51,12 @@ pub(super) fn shortened(
     let _ = walk::visit_mut(&mut statement, &mut namesakes);
     let counts_itself = before.is_empty() && !matches!(statement, ast::Statement::Insert(_));
     if namesakes.count > usize::from(counts_itself) {
-        syntax::alias_target(&mut statement, &schema?, name, oid_in(None) == Some(target));
+        syntax::alias_target(&mut statement, &schema, name, oid_in(None) == Some(target));
         return Some(statement);
     }
     for item in returned_mut(&mut statement) {
         if let SelectItem::QualifiedWildcard(Star::ObjectName(table), _) = item {
-            shorten_star(table, name, &is_own_schema);
+            qualifiers::replace_before_star(table, short);
         }
     }
     let _ = walk::expressions_mut(&mut statement, |it| shorten(it, name, &is_own_schema));
@@ -74,8 +77,17 @@ pub(crate) fn shorten_condition(condition: &mut ast::Expr, schema: &str, name: &
     }
 }
 
-fn is_long(parts: &[ast::Ident], name: &str, is_own_schema: &dyn Fn(&str) -> bool) -> bool {
-    matches!(parts, [schema, table, _] if fold(table) == name && is_own_schema(&fold(schema)))
+fn without_schema(
+    qualifier: &[&ast::Ident],
+    name: &str,
+    is_own_schema: &dyn Fn(&str) -> bool,
+) -> Option<ast::Ident> {
+    match *qualifier {
+        [schema, table] if fold(table) == name && is_own_schema(&fold(schema)) => {
+            Some(table.clone())
+        }
+        _ => None,
+    }
 }
 
 fn shorten(
@@ -83,52 +95,8 @@ fn shorten(
     name: &str,
     is_own_schema: &dyn Fn(&str) -> bool,
 ) -> ControlFlow<()> {
-    match expr {
-        ast::Expr::CompoundIdentifier(parts) if is_long(parts, name, is_own_schema) => {
-            parts.remove(0);
-        }
-        ast::Expr::QualifiedWildcard(table, _) => shorten_star(table, name, is_own_schema),
-        ast::Expr::Function(ast::Function {
-            args: FunctionArguments::List(list),
-            ..
-        }) => {
-            for argument in &mut list.args {
-                if let FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table)) = argument {
-                    shorten_star(table, name, is_own_schema);
-                }
-            }
-        }
-        _ => {}
-    }
+    qualifiers::replace(expr, |path| without_schema(path, name, is_own_schema));
     ControlFlow::Continue(())
-}
-
-fn shorten_star(table: &mut ast::ObjectName, name: &str, is_own_schema: &dyn Fn(&str) -> bool) {
-    if matches!(&object_name(table)[..], [schema, own] if own == name && is_own_schema(schema)) {
-        table.0.remove(0);
-    }
-}
-
-/// Whether RETURNING or an expression has `schema.table.*`, of whatever table.
-fn has_long_star(statement: &ast::Statement) -> bool {
-    let is_long = |table: &ast::ObjectName| table.0.len() == 2;
-    let is_long_item = |item: &SelectItem| match item {
-        SelectItem::QualifiedWildcard(Star::ObjectName(table), _) => is_long(table),
-        _ => false,
-    };
-    let is_long_argument = |argument: &FunctionArg| match argument {
-        FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table)) => is_long(table),
-        _ => false,
-    };
-    let found = walk::expressions(statement, |expr| match expr {
-        ast::Expr::QualifiedWildcard(table, _) if is_long(table) => ControlFlow::Break(()),
-        ast::Expr::Function(ast::Function {
-            args: FunctionArguments::List(list),
-            ..
-        }) if list.args.iter().any(is_long_argument) => ControlFlow::Break(()),
-        _ => ControlFlow::Continue(()),
-    });
-    found.is_break() || returned(statement).iter().any(is_long_item)
 }
 
 fn returned(statement: &ast::Statement) -> &[SelectItem] {

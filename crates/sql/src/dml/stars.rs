@@ -25,10 +25,7 @@ pub(super) fn written_out(
                     row.content.push(value);
                     continue;
                 }
-                let item = ast::SelectItem::UnnamedExpr(value.clone());
-                let query = select(vec![item], from.to_vec(), None)?;
-                let columns = planner.query(&query, declared)?.columns;
-                (row.content).extend(columns.iter().map(|it| field(value.clone(), &it.name)));
+                (row.content).extend(fields(planner, &value, from.to_vec(), declared)?);
             }
         }
         Ok(())
@@ -55,6 +52,21 @@ pub(super) fn written_out(
         _ => {}
     }
     Ok(Some(statement))
+}
+
+/// An expression for each field of one that ends with `.*`.
+pub(super) fn fields(
+    planner: &Planner<'_>,
+    starred: &Expr,
+    from: Vec<ast::TableWithJoins>,
+    declared: &[Option<SqlType>],
+) -> Result<Vec<Expr>> {
+    let item = ast::SelectItem::UnnamedExpr(starred.clone());
+    let query = select(vec![item], from, None)?;
+    let columns = planner.query(&query, declared)?.columns;
+    Ok(Vec::from_iter(
+        columns.iter().map(|it| field(starred.clone(), &it.name)),
+    ))
 }
 
 fn has_star(statement: &ast::Statement) -> bool {

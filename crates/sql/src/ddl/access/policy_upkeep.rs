@@ -14,9 +14,13 @@ use crate::ddl::view::quoted_ident;
 use crate::pg_catalog::relations::schema_name;
 use crate::query::names::object_name;
 use crate::query::permission::ColumnId;
-use sqlparser::ast::{Expr, Ident, TableFactor, VisitorMut};
+use sqlparser::ast::{
+    Expr, Ident, Select, SelectItem, SelectItemQualifiedWildcardKind as Star, TableFactor,
+    VisitorMut,
+};
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use syntax::qualifiers;
 use types::{Error, Result, SqlState};
 
 /// A second name of a column while the analyser is asked which words mean it.
@@ -290,6 +294,11 @@ struct Moved {
 }
 
 impl Moved {
+    fn in_place_of(&self, qualifier: &[&Ident]) -> Option<Ident> {
+        matches!(qualifier, [name] if ident(name) == self.old[1])
+            .then(|| quoted_ident(&self.new[1]))
+    }
+
     fn rename(&self, name: &mut Ident) {
         if ident(name) == self.old[1] {
             *name = quoted_ident(&self.new[1]);
@@ -299,6 +308,15 @@ impl Moved {
 
 impl VisitorMut for Moved {
     type Break = ();
+
+    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
+        for item in &mut select.projection {
+            if let SelectItem::QualifiedWildcard(Star::ObjectName(name), _) = item {
+                qualifiers::replace_before_star(name, |path| self.in_place_of(path));
+            }
+        }
+        ControlFlow::Continue(())
+    }
 
     fn pre_visit_table_factor(&mut self, factor: &mut TableFactor) -> ControlFlow<()> {
         if let TableFactor::Table { name, alias, .. } = factor {
@@ -314,11 +332,7 @@ impl VisitorMut for Moved {
     }
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
-        if let Expr::CompoundIdentifier(path) = expr
-            && let [qualifier, _] = &mut path[..]
-        {
-            self.rename(qualifier);
-        }
+        qualifiers::replace(expr, |path| self.in_place_of(path));
         crate::ddl::sequence::rename_in_constant(expr, |schema, name| {
             (self.old == [schema?, name]).then(|| self.new.clone())
         });

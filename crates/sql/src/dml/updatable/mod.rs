@@ -20,6 +20,7 @@ use crate::catalog::Relation;
 use crate::catalog::descriptor::View;
 use crate::query::names::{fold, object_name, output_name};
 use crate::query::planner::Planner;
+use crate::query::records::expands;
 use flat::Flat;
 pub(crate) use flat::updatable_columns;
 pub(super) use flat::{base_columns, not_updatable, transplanted};
@@ -293,10 +294,15 @@ impl Through<'_> {
             .columns
             .iter()
             .map(|(name, _)| (self.alias.clone(), name.clone()));
+        let with_name = |value: Expr| {
+            let alias = quoted(&output_name(&value));
+            (value, alias)
+        };
         let named = |(relation, name): (String, String)| {
-            let column = Expr::CompoundIdentifier(vec![quoted(&relation), quoted(&name)]);
-            let alias = quoted(&output_name(&column));
-            (column, alias)
+            with_name(Expr::CompoundIdentifier(vec![
+                quoted(&relation),
+                quoted(&name),
+            ]))
         };
         let relations = || relation_names(self.planner, &self.alias, from, self.declared);
         let (images, given) = Images::of(items, relations)?;
@@ -307,7 +313,14 @@ impl Through<'_> {
         let beside = [from, &images.items(&self.item(&self.alias).relation)[..]].concat();
         for item in given {
             let values: Vec<(Expr, Ident)> = match item {
-                SelectItem::UnnamedExpr(expr) => vec![(expr.clone(), quoted(&output_name(&expr)))],
+                SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }
+                    if expands(&expr) =>
+                {
+                    let from = [&[self.item(&self.alias)], &beside[..]].concat();
+                    let fields = super::stars::fields(self.planner, &expr, from, self.declared)?;
+                    fields.into_iter().map(with_name).collect()
+                }
+                SelectItem::UnnamedExpr(expr) => vec![with_name(expr)],
                 SelectItem::ExprWithAlias { expr, alias } => vec![(expr, alias)],
                 SelectItem::Wildcard(_) => own
                     .clone()

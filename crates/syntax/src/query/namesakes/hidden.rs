@@ -2,7 +2,7 @@
 
 use super::renaming::Renaming;
 use super::{Qualified, is_called, items_of, items_of_change};
-use crate::{folded, walk};
+use crate::{folded, qualifiers, walk};
 use sqlparser::ast::{
     Expr, Query, Select, SelectItem, SelectItemQualifiedWildcardKind as Starred, SetExpr,
     Statement, TableAliasWithoutColumns, TableFactor, TableObject, VisitMut, VisitorMut,
@@ -90,10 +90,10 @@ impl VisitorMut for Words {
     }
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
-        if let Expr::CompoundIdentifier(path) = expr
-            && let [_, table, _] = &path[..]
-        {
-            self.tables.insert(folded(table));
+        for path in qualifiers::of(expr) {
+            if let [_, table] = path[..] {
+                self.tables.insert(folded(table));
+            }
         }
         ControlFlow::Continue(())
     }

@@ -1,11 +1,10 @@
 //! Writing a table's alias for its names, as far as no other item of FROM hides them.
 
 use super::{Qualified, is_called, items_of, items_of_change};
-use crate::{folded, walk};
+use crate::{folded, qualifiers, walk};
 use sqlparser::ast::{
-    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, ObjectNamePart,
-    OrderBy, OutputClause, Query, Select, SelectItem, SelectItemQualifiedWildcardKind, SetExpr,
-    Statement, TableFactor, VisitMut, VisitorMut,
+    Expr, Ident, ObjectNamePart, OrderBy, OutputClause, Query, Select, SelectItem,
+    SelectItemQualifiedWildcardKind, SetExpr, Statement, TableFactor, VisitMut, VisitorMut,
 };
 use std::convert::Infallible;
 use std::ops::ControlFlow;
@@ -94,7 +93,7 @@ impl<'a> Renaming<'a> {
         ControlFlow::Continue(())
     }
 
-    fn is_meant(&self, path: &[Ident]) -> bool {
+    fn is_meant(&self, path: &[&Ident]) -> bool {
         let table = self.table;
         match path {
             [name] => self.reach.alone && folded(name) == table.name,
@@ -107,19 +106,17 @@ impl<'a> Renaming<'a> {
         }
     }
 
-    fn before_star(&mut self, name: &mut ObjectName) {
-        let path = Vec::from_iter(name.0.iter().filter_map(|it| it.as_ident().cloned()));
-        if self.is_meant(&path) {
-            self.was_hidden |= !self.reach.alone;
-            *name = vec![self.written.clone()].into();
-        }
+    fn in_place_of(&mut self, path: &[&Ident]) -> Option<Ident> {
+        let is_meant = self.is_meant(path);
+        self.was_hidden |= is_meant && !self.reach.alone;
+        is_meant.then(|| self.written.clone())
     }
 
     fn stars_in(&mut self, list: &mut [SelectItem]) {
         use SelectItemQualifiedWildcardKind::ObjectName as Name;
         for item in list {
             if let SelectItem::QualifiedWildcard(Name(name), _) = item {
-                self.before_star(name);
+                qualifiers::replace_before_star(name, |path| self.in_place_of(path));
             }
         }
     }
@@ -173,7 +170,7 @@ impl VisitorMut for Renaming<'_> {
         let locked = query.locks.iter_mut().filter_map(|it| it.of.as_mut());
         for name in locked.flat_map(|it| &mut it.0) {
             if let ObjectNamePart::Identifier(name) = name
-                && self.is_meant(std::slice::from_ref(name))
+                && self.is_meant(&[&*name])
             {
                 *name = self.written.clone();
             }
@@ -207,25 +204,7 @@ impl VisitorMut for Renaming<'_> {
     }
 
     fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
-        match expr {
-            Expr::CompoundIdentifier(path) if self.is_meant(&path[..path.len() - 1]) => {
-                self.was_hidden |= !self.reach.alone;
-                path.splice(..path.len() - 1, [self.written.clone()]);
-            }
-            Expr::QualifiedWildcard(name, _) => self.before_star(name),
-            Expr::Function(call) => {
-                if let FunctionArguments::List(list) = &mut call.args {
-                    for argument in &mut list.args {
-                        if let FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name)) =
-                            argument
-                        {
-                            self.before_star(name);
-                        }
-                    }
-                }
-            }
-            _ => {}
-        }
+        qualifiers::replace(expr, |path| self.in_place_of(path));
         ControlFlow::Continue(())
     }
 }
