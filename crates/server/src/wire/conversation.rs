@@ -230,10 +230,9 @@ impl<'a, S: Transport> Conversation<'a, S> {
     /// How long the client may be silent, and what it is told then.
     fn idle_limit(&mut self) -> Option<(Duration, Error)> {
         let in_transaction = self.session.status() != TransactionStatus::Idle;
-        let (limit, transaction) = (
-            self.session.idle_timeout(),
-            self.session.transaction_time_left(),
-        );
+        // As in PostgreSQL, a client that has yet to send its Sync is not idle: it may be reading a portal in parts.
+        let limit = self.session.idle_timeout().filter(|_| self.at_rest);
+        let transaction = self.session.transaction_time_left();
         if let Some(left) = transaction
             && limit.is_none_or(|limit| left <= limit)
         {
@@ -276,6 +275,10 @@ impl<'a, S: Transport> Conversation<'a, S> {
             return Err(End::Fatal(self.end.last_words()));
         }
         self.report(&error);
+        if error.state == SqlState::QUERY_CANCELED && self.io.input.at_end() {
+            // Its client's leaving has canceled it. What was sent behind it must not run without it.
+            return Err(End::Gone);
+        }
         if frontend::is_extended(frame.tag) {
             self.skipping = true;
         } else {
@@ -458,6 +461,12 @@ impl<'a, S: Transport> Conversation<'a, S> {
         );
         let bound = self.io.run(|| cancel.leave(), pin!(bound)).await;
         bound.inspect_err(|_| self.session.note_failed(bind.statement))?;
+        // Before the statement runs: it may be committed by the time that its rows are sent.
+        if !matches!(bind.result_formats[..], [] | [0 | 1])
+            && let (Some(columns), formats) = self.session.describe_portal(bind.portal)?
+        {
+            expand_formats(formats, columns.len())?;
+        }
         self.io.output.bind_complete();
         Ok(())
     }
@@ -506,7 +515,7 @@ impl<'a, S: Transport> Conversation<'a, S> {
         let cancel = &self.cancel;
         // Now, since a statement that ends its transaction takes the portal with it.
         let formats = self.session.portal_formats(portal)?;
-        let last = self.io.input.sync_is_next();
+        let last = self.io.input.sync_follows();
         let (io, session) = (&mut self.io, &mut self.session);
         let executed = io
             .run(

@@ -102,6 +102,18 @@ impl Input {
         self.buffer.starts_with(&SYNC)
     }
 
+    /// Whether Sync is here, with nothing before it but Close and Flush, as some drivers send them behind each Execute.
+    pub fn sync_follows(&self) -> bool {
+        let mut rest = &self.buffer[..];
+        while let Some([b'C' | b'H', length @ ..]) = rest.first_chunk::<HEADER_BYTES>() {
+            match rest[1..].get(u32::from_be_bytes(*length) as usize..) {
+                Some(behind) => rest = behind,
+                None => return false,
+            }
+        }
+        rest.starts_with(&SYNC)
+    }
+
     /// The next password or SASL message, if it is here.
     pub fn next_auth(&mut self, limit: usize) -> Result<Option<Bytes>> {
         let Some(header) = self.buffer.first_chunk::<HEADER_BYTES>() else {

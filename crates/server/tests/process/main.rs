@@ -35,6 +35,7 @@ mod node;
 mod notifications;
 mod numbers;
 mod operate;
+mod pipelines;
 mod proxy;
 mod recovery;
 mod refusals;

@@ -19,7 +19,7 @@ impl Session {
     }
 
     /// Whether what lasts until the transaction's end makes sense. As in PostgreSQL, a query string of several statements counts
-    /// as a block for that, and so does a routine.
+    /// as a block for that, and so do a pipeline from its second statement on, and a routine.
     pub(super) fn counts_as_block(&self) -> bool {
         let active = self.active.as_ref();
         self.is_in_script

@@ -55,6 +55,8 @@ impl Session {
             limit.run(trace.during(prepared)).await
         };
         let prepared = prepared.map_err(|error| {
+            // The next Bind must not get the unnamed statement that this one was to replace.
+            self.statements.remove(name);
             self.note_query(sql);
             syntax::text::located(error, sql)
         })?;

@@ -126,7 +126,7 @@ pub struct Session {
     tracing: traces::Tracing,
     /// The running statement is its whole transaction.
     is_alone: bool,
-    /// It is one of several in a query string.
+    /// It is one of several in a query string, or follows others of its transaction, as in a pipeline.
     is_in_script: bool,
     /// What it has left to jobs, and waits for.
     jobs: Vec<Job>,

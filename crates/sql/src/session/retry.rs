@@ -11,8 +11,8 @@
 //! # What is not tried again
 //! - Statements of a block, and those that follow others in one query string or pipeline: the client has seen
 //!   answers that hold for the old snapshot only.
-//! - A commit at Sync. The session commits with Execute if the wire layer has seen that Sync is the next message,
-//!   as it is from nearly all drivers; else Execute has answered when the transaction ends.
+//! - A commit at Sync. The session commits with Execute if the wire layer has seen that Sync comes before any other
+//!   statement, as it does from nearly all drivers; else Execute has answered when the transaction ends.
 //! - CALL and DO once they have committed.
 //! - Statements that have failed to move a slot, sent a message that is not transactional, called dblink, or written a file
 //!   or a foreign table.

@@ -38,9 +38,12 @@ impl Session {
         // FETCH is described by its cursor, not by its plan.
         let is_described = place.described && !matches!(prepared.statement, Statement::Fetch(_));
         let described = is_described.then(|| prepared.columns.clone()).flatten();
-        self.is_in_script = place.in_script;
         let is_first = self.active.is_none();
-        self.is_alone = is_first && (place.last || is_concurrent_index(&prepared.statement));
+        self.is_in_script = place.in_script || !is_first;
+        self.is_alone = is_first
+            && (place.last
+                || is_concurrent_index(&prepared.statement)
+                || !place.in_script && prevents_block(&prepared.statement).is_some());
         let span = types::trace::Span::child("execute");
         let response = span
             .during(pin!(self.execute_inner(prepared, params)))
@@ -59,7 +62,7 @@ impl Session {
         self.refresh_settings();
         // COPY FROM goes on with its data. Rows that are still to be computed may fail, which must undo the statements before.
         let stays_open = matches!(response, Response::CopyIn(_)) || !is_first && goes_on(&response);
-        if place.last && !stays_open && self.is_implicit() {
+        if (place.last || self.is_alone) && !stays_open && self.is_implicit() {
             let has_rows = matches!(response, Response::Rows { .. } | Response::CopyOut { .. });
             let has_changes = has_rows && self.has_changes();
             self.commit_active().await?;

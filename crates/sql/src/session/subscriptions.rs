@@ -341,14 +341,16 @@ impl Session {
     }
 
     /// For what cannot be a part of a transaction: no rollback undoes what is done at a publisher, say.
-    pub(super) fn require_alone(&self, what: &str) -> Result<()> {
-        match self.counts_as_block() {
-            true => Err(Error::new(
+    /// At the head of a pipeline it is committed before the next statement begins.
+    pub(super) fn require_alone(&mut self, what: &str) -> Result<()> {
+        if self.counts_as_block() {
+            return Err(Error::new(
                 SqlState::ACTIVE_SQL_TRANSACTION,
                 format!("{what} cannot run inside a transaction block"),
-            )),
-            false => Ok(()),
+            ));
         }
+        self.is_alone = true;
+        Ok(())
     }
 
     fn tell_of_subscription(&mut self, message: String) {

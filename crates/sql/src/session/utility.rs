@@ -179,7 +179,7 @@ impl Session {
                 "DEALLOCATE"
             }
             Statement::Deallocate(None) => {
-                self.statements.clear();
+                self.statements.retain(|name, _| name.is_empty());
                 "DEALLOCATE ALL"
             }
             Statement::Declare {
@@ -320,11 +320,11 @@ impl Session {
             return Ok("SET");
         }
         if !self.counts_as_block() {
+            // It holds all the same for the pipeline that it begins.
             self.warn(
                 SqlState::NO_ACTIVE_SQL_TRANSACTION,
                 "SET TRANSACTION can only be used in transaction blocks",
             );
-            return Ok("SET");
         }
         self.ensure_active();
         self.apply_modes(modes)?;
@@ -370,7 +370,7 @@ impl Session {
             Discard::All => {
                 self.ensure_active();
                 self.cursors.clear();
-                self.statements.clear();
+                self.statements.retain(|name, _| name.is_empty());
                 self.shared.forget_sequences();
                 self.shared.advisory.unlock_all();
                 self.keep_channels(&[]);

@@ -241,12 +241,11 @@ async fn a_transaction_ends_with_execute_if_sync_is_known_to_follow() {
     assert!(answers[2].starts_with("E ERROR 23503"), "{answers:?}");
     assert_eq!(answers[3..], ["Z I"]);
     // … or after it, where more might follow.
-    let answers = client
-        .ask(&[&insert[..], &[flush(), sync()]].concat())
-        .await;
-    assert_eq!(answers[..3], ["1", "2", "C INSERT 0 1"]);
-    assert!(answers[3].starts_with("E ERROR 23503"), "{answers:?}");
-    assert_eq!(answers[4..], ["Z I"]);
+    client.send(&[&insert[..], &[flush()]].concat()).await;
+    assert_eq!(client.answers(3).await, ["1", "2", "C INSERT 0 1"]);
+    let answers = client.ask(&[sync()]).await;
+    assert!(answers[0].starts_with("E ERROR 23503"), "{answers:?}");
+    assert_eq!(answers[1..], ["Z I"]);
 }
 
 #[tokio::test]
