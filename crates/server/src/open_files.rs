@@ -35,6 +35,12 @@ impl Shares {
             tables: MAX_TABLES.min(limit / 4),
         }
     }
+
+    /// Sessions of a proxy, where each client takes two sockets. A sixteenth of the limit is left for its probes, without which it
+    /// would take all nodes for dead.
+    pub fn proxied_sessions(self) -> usize {
+        self.sessions / 4 * 3
+    }
 }
 
 /// Raises the soft limit, which is 1,024 in most shells and 256 on macOS, to the hard one.

@@ -20,7 +20,7 @@ type Key = Box<[u8]>;
 /// The keys of the sessions that are open. See the module.
 pub struct CancelKeys {
     nodes: Mutex<BTreeMap<Key, Arc<Node>>>,
-    /// One permit per request under way.
+    /// One permit per request that is under way to all nodes.
     requests: Semaphore,
 }
 
@@ -56,12 +56,14 @@ impl CancelKeys {
         else {
             return;
         };
+        if let Some(owner) = self.owner(key) {
+            return tell(&owner, packet, proxy).await;
+        }
         let Ok(_permit) = self.requests.try_acquire() else {
             tracing::warn!("a cancel request is dropped: {MAX_CANCELS} are under way");
             return;
         };
-        let nodes = self.owner(key).map_or(everybody, |owner| vec![owner]);
-        let told = nodes.iter().map(|node| tell(node, packet, proxy));
+        let told = everybody.iter().map(|node| tell(node, packet, proxy));
         join_all(told).await;
     }
 }

@@ -11,8 +11,8 @@ use crate::proxy::Proxy;
 use crate::proxy::fleet::Lease;
 use crate::proxy::limits::{ANSWER_TIMEOUT, MAX_FIRST_ANSWER_BYTES, REACH_TIMEOUT, RETRY_PAUSE};
 use crate::proxy::node_tls::{dial_plain, ssl_request};
-use crate::wire::is_loopback;
 use crate::wire::stream::Stream;
+use crate::wire::{is_loopback, scram};
 use std::io;
 use std::net::SocketAddr;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -121,6 +121,7 @@ async fn attempt(
     match outcome {
         Ok((stream, said)) => {
             lease.node().traffic.connected(began.elapsed());
+            *lease.node().reached.lock() = socket(&stream).peer_addr().ok();
             lease.answered();
             Ok(Connected {
                 lease,
@@ -162,7 +163,13 @@ async fn talk(
         return Err(Failure::Forbidden);
     }
     let said = match words {
-        FirstWords::Startup { packet, .. } => first_answer(&mut stream, packet).await,
+        FirstWords::Startup {
+            packet,
+            is_encrypted,
+        } => match first_answer(&mut stream, packet).await {
+            Ok(said) if !is_encrypted => Ok(scram::without_binding(said)),
+            said => said,
+        },
         FirstWords::Tls => one_byte(&mut stream).await,
     };
     let said = said.map_err(broken)?;

@@ -11,6 +11,7 @@ use crate::proxy::stats::Traffic;
 use parking_lot::Mutex;
 use sharding::load_balancer::{LoadBalancer, Policy, Target};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, watch};
@@ -23,6 +24,8 @@ pub struct Node {
     pub id: u64,
     pub sql: String,
     pub http: Option<String>,
+    /// What `sql` stood for when a client was last carried there.
+    pub reached: Mutex<Option<SocketAddr>>,
     pub traffic: Traffic,
     condition: watch::Sender<Condition>,
     /// A look at it is due.
@@ -187,6 +190,7 @@ impl Inner {
             id: entry.id,
             sql: entry.sql.clone(),
             http: entry.http.clone(),
+            reached: Mutex::default(),
             traffic: Traffic::new(entry.id),
             condition: watch::channel(Condition::Serving).0,
             look: Notify::new(),

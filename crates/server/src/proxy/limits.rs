@@ -60,15 +60,12 @@ pub const MAX_CANCEL_KEY_BYTES: usize = 4 + 256;
 /// How long a node may take for a cancel request.
 pub const CANCEL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Most cancel requests under way: one that nobody knows goes to every node, so strangers could multiply
+/// Most cancel requests with unknown keys under way: each goes to every node, so strangers could multiply
 /// what they send.
 pub const MAX_CANCELS: usize = 64;
 
 /// Default for the most sessions at a time. Each holds two sockets.
 pub const MAX_SESSIONS: usize = 5000;
-
-/// Most sockets of clients beyond those of sessions: who is starting, cancel requests.
-pub const SPARE_SOCKETS: usize = 256;
 
 /// How long sessions may take to come to the end of their transactions once the proxy stops.
 pub const STOP_TIMEOUT: Duration = Duration::from_secs(10);

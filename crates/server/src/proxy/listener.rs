@@ -1,6 +1,7 @@
 //! Accepts clients and, when the proxy stops, lets them go.
 
-use crate::proxy::limits::{ACCEPT_PAUSE, SPARE_SOCKETS, STOP_TIMEOUT};
+use crate::open_files::Shares;
+use crate::proxy::limits::{ACCEPT_PAUSE, STOP_TIMEOUT};
 use crate::proxy::{Proxy, session};
 use std::sync::Arc;
 use tokio::net::TcpListener;
@@ -9,7 +10,7 @@ use tokio::task::JoinSet;
 
 /// Serves until the proxy stops, then until the last session has left, within a bound.
 pub async fn serve(listener: TcpListener, proxy: Arc<Proxy>, max_sessions: usize) {
-    let sockets = Arc::new(Semaphore::new(max_sessions + SPARE_SOCKETS));
+    let sockets = Arc::new(Semaphore::new(max_sessions + Shares::of_process().starting));
     let mut stopping = proxy.stopping.clone();
     let mut sessions = JoinSet::new();
     loop {

@@ -27,8 +27,7 @@
 //! Invariant: a client of another machine never reaches a node that takes it for a local one
 //! ([`connect::may_carry`]).
 //!
-//! Not here: pooling of connections, spreading of a session's statements over nodes, the client's address for
-//! the node (it sees the proxy's).
+//! Not here: pooling of connections, spreading of a session's statements over nodes.
 
 pub mod cancel;
 pub mod connect;
@@ -50,6 +49,7 @@ pub mod stats;
 use crate::cli::ProxyArgs;
 use crate::http::{self, Pages};
 use crate::metrics::{self, ProcessMetrics};
+use crate::open_files::{self, Shares};
 use crate::proxy::cancel::CancelKeys;
 use crate::proxy::fleet::Fleet;
 use crate::proxy::limits::SOURCE_INTERVAL;
@@ -101,8 +101,16 @@ const LEFTOVERS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Runs the proxy until it is told to stop.
 pub fn run(args: &ProxyArgs) -> Result<ExitCode, String> {
     crate::logging::install(&args.log, &args.log_output)?;
-    let options = Options::new(args)?;
-    crate::open_files::raise_limit();
+    let mut options = Options::new(args)?;
+    open_files::raise_limit();
+    let sessions = Shares::of_process().proxied_sessions();
+    if options.max_sessions > sessions {
+        tracing::warn!(
+            "the limit of open files allows {sessions} sessions, not {}: raise it (ulimit -Hn) to three times --max-connections",
+            options.max_sessions
+        );
+        options.max_sessions = sessions;
+    }
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .thread_name("proxy")
         .enable_all()

@@ -130,6 +130,8 @@ pub async fn go_on(
                 asked_gss = true;
                 send(&mut stream, b"N").await?;
             }
+            // Once more. A node's answer to that would be taken for a sign that it is unwell.
+            (SSL_REQUEST | GSSENC_REQUEST, _) => return Err(Refusal::Silent),
             (CANCEL_REQUEST, _) => return Ok(Opening::Cancel(stream, with_length(&packet))),
             _ => {
                 return Ok(Opening::Session(Client {

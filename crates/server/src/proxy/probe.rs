@@ -9,6 +9,9 @@
 //! | another code  |          | not ready                                                                    |
 //! | no answer     | answers  | not ready; but ready if `/ready` has never answered: it may be out of reach  |
 //! | no answer     | silent   | silent                                                                       |
+//!
+//! Names are looked up for each probe, and that may fail while the node and its sessions are well. So a node that
+//! was silent is also asked at the address where its last client reached it; if it answers there, it is only not ready.
 
 use crate::proxy::fleet::{Fleet, Node};
 use crate::proxy::health::Probe;
@@ -27,9 +30,15 @@ pub async fn look_after(fleet: Arc<Fleet>, node: Arc<Node>, preface: Preface) {
         preface,
         ..Looker::default()
     };
+    let mut was_silent = false;
     loop {
         let began = Instant::now();
-        let (probe, latency) = looker.look(&node).await;
+        let by_address = async { was_silent && answers_where_reached(&node, preface).await };
+        let ((mut probe, latency), lives) = tokio::join!(looker.look(&node), by_address);
+        was_silent = probe == Probe::Silent;
+        if was_silent && lives {
+            probe = Probe::NotReady;
+        }
         if probe == Probe::Silent {
             tracing::debug!(node = node.id, "no answer to a probe");
         }
@@ -86,6 +95,15 @@ async fn is_ready(http: &str) -> Option<(bool, Duration)> {
     let answer = tokio::time::timeout(PROBE_TIMEOUT, answer).await.ok()?;
     let (status, _) = answer.ok()?;
     Some((status == StatusCode::OK, began.elapsed()))
+}
+
+/// Whether the SQL port answers without a look-up of its name. `false` if it has no name.
+async fn answers_where_reached(node: &Node, preface: Preface) -> bool {
+    let reached = node.reached.lock().map(|address| address.to_string());
+    match reached.filter(|address| *address != node.sql) {
+        Some(address) => sql_answers(&address, preface).await.is_some(),
+        None => false,
+    }
 }
 
 /// After how long the SQL port answers, if it does.

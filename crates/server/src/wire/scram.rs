@@ -4,6 +4,7 @@
 //! not exist, or has no password, goes through the same exchange with a made-up secret, so that a
 //! stranger cannot tell the two apart.
 
+use crate::wire::backend::Output;
 use crate::wire::frontend::Reader;
 use crate::wire::io::Io;
 use crate::wire::limits::MAX_AUTH_BYTES;
@@ -72,6 +73,17 @@ pub async fn authenticate<S: Transport>(
         .map_err(|error| scram_error(error, user))?;
     io.output.authentication_sasl_final(answer.as_bytes());
     Ok(true)
+}
+
+/// What a node has said to an encrypted connection, for a client whose own is not: libpq refuses the offer to bind to a channel then.
+pub fn without_binding(said: Vec<u8>) -> Vec<u8> {
+    let [mut with, mut without] = [Output::default(), Output::default()];
+    with.authentication_sasl(&[MECHANISM_PLUS, MECHANISM]);
+    without.authentication_sasl(&[MECHANISM]);
+    match said.strip_suffix(with.bytes()) {
+        Some(before) => [before, without.bytes()].concat(),
+        None => said,
+    }
 }
 
 /// Sends what waits and receives the client's next message of authentication.

@@ -2,6 +2,9 @@
 
 use super::{Nodes, Proxy, one_on_each, statements};
 use crate::node::{cancel, eventually, state};
+use crate::pipelines::{Raw, SYNC, run};
+use server::proxy::limits::MAX_CANCELS;
+use server::wire::startup::CANCEL_REQUEST;
 use tokio::task::JoinHandle;
 use tokio_postgres::{Client, Error};
 
@@ -48,4 +51,27 @@ async fn a_session_of_another_proxy_is_found_too() {
     cancel(&token, proxy.node.sql, &statement).await;
     let (slept, _client) = statement.await.expect("no panic");
     assert_eq!(state(&slept.expect_err("it was cancelled")), "57014");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn none_of_many_requests_at_once_is_dropped() {
+    let nodes = Nodes::start(1);
+    let proxy = Proxy::of(&nodes);
+    let asleep = |_| {
+        let mut client = Raw::starting(proxy.node.sql);
+        let key = std::iter::from_fn(|| client.message()).find(|it| it.0 == b'K');
+        let wait = run("DO $$BEGIN RAISE NOTICE 'asleep'; PERFORM pg_sleep(3600); END$$");
+        client.send(&[&wait, SYNC]);
+        client.until(b'N');
+        (client, Raw::connect(proxy.node.sql), key.expect("a key").1)
+    };
+    let mut clients: Vec<_> = (0..MAX_CANCELS + 16).map(asleep).collect();
+    proxy.node.pause().await;
+    for (_, request, key) in &mut clients {
+        request.send(&[&16_u32.to_be_bytes(), &CANCEL_REQUEST.to_be_bytes(), key]);
+    }
+    proxy.node.signal("CONT");
+    for (client, ..) in &mut clients {
+        assert_eq!(client.until(b'Z'), ["57014"]);
+    }
 }

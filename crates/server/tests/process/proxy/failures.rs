@@ -2,7 +2,15 @@
 
 use super::{Nodes, Proxy, one_on_each, place};
 use crate::node::{DEADLINE, Node, eventually, free_address, last_words, start_on, state};
+use server::node_list::NodeEntry;
+use server::proxy::fleet::Fleet;
+use server::proxy::health::Condition;
+use server::proxy::limits::PROBES_UNTIL_DEAD;
+use server::proxy::node_tls::Preface;
+use server::proxy::probe::look_after;
 use std::time::{Duration, Instant};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_node_ends_its_sessions_and_no_others() {
@@ -85,4 +93,44 @@ async fn what_a_node_refuses_the_client_is_told() {
     let refused = tokio_postgres::connect(&url, tokio_postgres::NoTls).await;
     let error = refused.err().expect("there is no such database");
     assert_eq!(state(&error), "3D000");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_leave_open_files_for_the_probes() {
+    let (nodes, folder) = (Nodes::start(1), tempfile::tempdir().expect("a folder"));
+    let plain = super::command(&["--nodes", &nodes.addresses()]);
+    let mut command = std::process::Command::new("sh");
+    command.args(["-c", "ulimit -n 96; exec \"$@\"", "sh"]);
+    command.arg(plain.get_program()).args(plain.get_args());
+    let proxy = Node::run(command, folder.path()).expect("a start");
+    let mut sessions = Vec::new();
+    for _ in 0..36 {
+        sessions.push(proxy.connect().await);
+    }
+    let refused = proxy.try_connect().await.map(drop);
+    assert_eq!(state(&refused.expect_err("all are taken")), "53300");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_whose_name_is_not_found_keeps_its_sessions() {
+    let port = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let fleet = Fleet::new(sharding::Policy::Random, server::env::real().rng);
+    let entry = NodeEntry::at(1, "no address".to_owned(), 1);
+    let node = fleet.update(&[entry], Instant::now()).remove(0);
+    *node.reached.lock() = port.local_addr().ok();
+    tokio::spawn(look_after(fleet, node.clone(), Preface::None));
+    let probed = async {
+        for round in 0.. {
+            node.look.notify_one();
+            let (mut stream, _) = port.accept().await.expect("a probe");
+            let _ = stream.read_u64().await;
+            let _ = stream.write_all(b"N").await;
+            if round > PROBES_UNTIL_DEAD && *node.condition().borrow() == Condition::Serving {
+                break;
+            }
+        }
+    };
+    tokio::time::timeout(DEADLINE, probed)
+        .await
+        .expect("it is not taken for dead");
 }

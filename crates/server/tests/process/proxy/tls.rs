@@ -2,7 +2,10 @@
 
 use super::{Proxy, command};
 use crate::node::{Ended, Node, start, state};
+use crate::pipelines::Raw;
 use rcgen::{CertifiedKey, generate_simple_self_signed};
+use server::proxy::node_tls::ssl_request;
+use std::io::Read;
 use std::path::Path;
 use std::sync::Arc;
 use tokio_postgres::config::SslMode;
@@ -189,4 +192,25 @@ fn other_machines_need_tls() {
 
     let proxy = Proxy::start(&[&everywhere[..], &["--tls-passthrough"]].concat());
     proxy.node.stop();
+}
+
+#[test]
+fn a_client_in_the_clear_is_offered_no_channel_to_bind_to() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let rules = folder.path().join("pg_hba.conf");
+    std::fs::write(&rules, "host all all all scram-sha-256\n").expect("a file");
+    let mut command = start(folder.path());
+    command.args(Certificate::new(folder.path(), "node").arguments());
+    command.arg("--hba-file").arg(rules);
+    let node = Node::run(command, folder.path()).expect("a start");
+    let proxy = Proxy::start(&["--nodes", &node.sql.to_string(), "--node-tls", "require"]);
+    let (_, offer) = Raw::starting(proxy.node.sql).message().expect("an answer");
+    assert_eq!(offer, b"\0\0\0\x0aSCRAM-SHA-256\0\0");
+
+    // A second request for TLS is not carried to a node.
+    let mut twice = Raw::connect(proxy.node.sql);
+    twice.send(&[&ssl_request(), &ssl_request()]);
+    let mut said = Vec::new();
+    twice.0.read_to_end(&mut said).expect("an end");
+    assert_eq!(said, b"N");
 }
