@@ -35,6 +35,7 @@ mod pools;
 mod pruning;
 mod queues;
 mod races;
+mod restarts;
 mod retries;
 mod row_locks;
 mod sagas;

@@ -3,7 +3,7 @@
 use crate::stage::Stage;
 
 /// Session 0 does `first` in a block, for which `second` of session 1 waits. Returns what comes of that after the commit: its rows or tag, or the state of its error.
-fn race(tables: &str, first: &str, second: &str) -> (Stage, String) {
+pub fn race(tables: &str, first: &str, second: &str) -> (Stage, String) {
     let mut stage = Stage::new(1, 2);
     stage.ok(0, tables);
     stage.ok(0, &format!("BEGIN; {first}"));
@@ -109,5 +109,21 @@ fn the_writer_of_a_partition_sees_foreign_keys_as_they_are_once_it_has_its_lock(
     ] {
         let (_, answer) = race(&partitioned, definition, "INSERT INTO c VALUES (1)");
         assert_eq!(answer, "23503", "{definition}");
+    }
+}
+
+#[test]
+fn an_upsert_that_waits_to_change_a_key_lets_those_who_refer_to_the_row_change_it() {
+    let tables = "CREATE TABLE p (id int PRIMARY KEY, u int UNIQUE, n int); INSERT INTO p VALUES (1, 1, 0); \
+                  CREATE TABLE c (p int REFERENCES p ON DELETE CASCADE)";
+    let upsert = "INSERT INTO p VALUES (1, 2, 0) ON CONFLICT (id) DO UPDATE SET u = excluded.u";
+    for (change, left) in [("UPDATE p SET n = 1", "1|2|1"), ("DELETE FROM p", "1|2|0")] {
+        let mut stage = Stage::new(1, 2);
+        stage.ok(0, tables);
+        stage.ok(0, "BEGIN; INSERT INTO c VALUES (1)");
+        assert_eq!(stage.act(1, upsert), None);
+        stage.ok(0, &format!("{change}; COMMIT"));
+        stage.wait(1).expect(change);
+        assert_eq!(stage.ok(0, "TABLE p"), [left], "{change}");
     }
 }

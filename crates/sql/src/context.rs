@@ -306,6 +306,16 @@ impl StatementParts {
         self.common_rows.upgrade()
     }
 
+    /// Whether a WITH query has begun whose rows are kept. It does not run again with a query that reads it.
+    pub fn keeps_rows(&self) -> bool {
+        self.common_rows().is_some_and(|it| !it.is_empty())
+    }
+
+    /// Whether the part that reads tables may go on at a newer snapshot: nothing else stays at the first one.
+    pub fn can_move_on(&self) -> bool {
+        self.has_one_reader && !self.keeps_rows()
+    }
+
     /// The rows that the part with this number returned; `None` if it has not run.
     pub fn returned(&self, part: usize) -> Option<Arc<Many<Row>>> {
         let parts = self.returned.lock();

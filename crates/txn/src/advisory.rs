@@ -169,6 +169,16 @@ impl AdvisoryLocks {
         self.state.lock().transaction.session()
     }
 
+    /// How often the session holds each of its own locks, by key and by whether it is exclusive.
+    pub fn session_counts(&self) -> BTreeMap<(Key, bool), u32> {
+        let state = self.state.lock();
+        let kinds = [false, true].into_iter().flat_map(|exclusive| {
+            let locks = state.session[place(exclusive).0].iter();
+            locks.map(move |(key, count)| ((key.clone(), exclusive), *count))
+        });
+        kinds.collect()
+    }
+
     /// Takes a lock. `Ok(false)` only under [`WaitPolicy::SkipLocked`].
     pub async fn lock(
         &self,

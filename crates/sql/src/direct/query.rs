@@ -153,6 +153,11 @@ impl DirectQuery {
                 if !again || !transaction.raise_snapshot(&ctx.spans_of([table])).await? {
                     return Ok(Some(rows));
                 }
+                if ctx.queue.is_some() {
+                    let mut newer = ctx.clone();
+                    newer.view.at = transaction.read_timestamp()?;
+                    Box::pin(newer.compute_constants(params)).await;
+                }
                 if family.is_some() {
                     Box::pin(crate::dml::writer::require_same_partitions(ctx, &[table])).await?;
                 }

@@ -2,18 +2,20 @@
 //!
 //! The query runs at a snapshot, and then the rows that it has found are locked. If one has changed meanwhile, the query runs again
 //! at a newer snapshot, at most [`MAX_RESTARTS`] times. What its calls have written and notified is undone first ([`Undo`]).
+//! If the statement has read something that stays as it was, a later run adds no rows that are newer than that (`writer::newer`).
 //! Many rows wait on disk ([`Backlog`]).
 
-use super::MAX_RESTARTS;
 use super::backlog::Backlog;
 use super::identity::RowIdentity;
 use super::insert::Rows;
 use super::writer::{Writer, require_same_partitions};
+use super::{DmlPlan, MAX_RESTARTS};
 use crate::context::StatementContext;
 use crate::query::Runtime;
 use crate::query::planner::AnalyzedQuery;
 use crate::session::shared::SessionShared;
 use crate::streams::taken::Mark;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use txn::kv::{Key, LockMode};
@@ -30,6 +32,8 @@ pub(super) struct JoinSearch<'a> {
     /// Of MERGE: whether there is something to do for a row. Two such rows for one key are an error. Else the first counts,
     /// as in PostgreSQL.
     pub has_action: Option<&'a (dyn Fn(&Row) -> bool + Sync)>,
+    /// Of MERGE: whether a row has one of the source. That needs its action, however new its match is.
+    pub is_from_source: Option<&'a (dyn Fn(&Row) -> bool + Sync)>,
 }
 
 /// Where the transaction stood before a query with effects.
@@ -37,34 +41,63 @@ struct Undo {
     savepoint: SavepointId,
     session: Arc<SessionShared>,
     channel_requests: usize,
+    /// How often the session held its advisory locks.
+    advisory: BTreeMap<(Key, bool), u32>,
 }
 
 impl Undo {
-    /// `None` also in a statement of several parts: a WITH query that they share would not run again.
     fn before(
         query: &AnalyzedQuery,
         ctx: &StatementContext,
         txn: &mut Transaction,
     ) -> Option<Undo> {
-        if !query.has_effects || ctx.parts.is_some() {
+        if !query.has_effects {
             return None;
         }
         let (_, session) = ctx.effects.session().ok()?;
         Some(Undo {
             savepoint: txn.savepoint(),
             channel_requests: session.channel_requests.mark(),
+            advisory: session.advisory.session_counts(),
             session,
         })
     }
 
-    /// Locks stay, so the next run finds the same rows unchanged.
-    fn apply(&self, ctx: &StatementContext, txn: &mut Transaction) -> Result<()> {
+    /// Locks stay, so the next run finds the same rows unchanged. So does all else if a WITH query is kept: it would not run again.
+    fn apply(&self, ctx: &StatementContext, txn: &mut Transaction) -> Result<Option<Surplus>> {
+        if ctx.parts.as_ref().is_some_and(|it| it.keeps_rows()) {
+            return Ok(None);
+        }
         let queue = ctx.queue.as_ref();
         if !queue.is_some_and(|it| it.is_beyond_undo.load(Ordering::Relaxed)) {
             txn.undo_writes_to(self.savepoint)?;
             self.session.channel_requests.undo_to(self.channel_requests);
         }
-        Ok(())
+        Ok(Some(Surplus::since(self)))
+    }
+}
+
+/// Advisory locks of the session that an earlier run has taken. No rollback would release them. They stay until this is dropped, so
+/// that the next run gets them without waiting.
+struct Surplus(Arc<SessionShared>, BTreeMap<(Key, bool), u32>);
+
+impl Surplus {
+    fn since(undo: &Undo) -> Surplus {
+        let mut counts = undo.session.advisory.session_counts();
+        for (lock, count) in &mut counts {
+            *count = count.saturating_sub(undo.advisory.get(lock).copied().unwrap_or(0));
+        }
+        Surplus(Arc::clone(&undo.session), counts)
+    }
+}
+
+impl Drop for Surplus {
+    fn drop(&mut self) {
+        for ((key, exclusive), count) in &self.1 {
+            for _ in 0..*count {
+                self.0.advisory.unlock(key, *exclusive);
+            }
+        }
     }
 }
 
@@ -72,6 +105,7 @@ impl JoinSearch<'_> {
     /// 40001 if a row has changed and the query cannot run again.
     pub async fn run(
         &self,
+        plan: &DmlPlan,
         writer: &mut Writer<'_>,
         runtime: &Runtime,
         params: &[Datum],
@@ -79,11 +113,17 @@ impl JoinSearch<'_> {
         let mut ctx = writer.ctx.clone();
         let mut taken = Mark::before(&ctx, self.query.has_effects);
         let undo = Undo::before(self.query, &ctx, writer.txn);
-        for _ in 0..=MAX_RESTARTS {
-            let found = self.find(writer, &ctx, runtime, params).await?;
+        let (mut first, mut surplus) = (None, None);
+        for run in 0..=MAX_RESTARTS {
+            let found = self.find(writer, &ctx, runtime, params, first.as_ref());
+            let (found, keys) = found.await?;
+            drop(surplus.take());
             if self.lock(writer, &ctx, &found).await? {
                 if let Some(undo) = undo {
                     writer.txn.release_savepoint(undo.savepoint)?;
+                }
+                if run > 0 && first.is_none() {
+                    writer.go_on_with(ctx);
                 }
                 return Ok(found);
             }
@@ -95,7 +135,12 @@ impl JoinSearch<'_> {
             ctx.view.at = writer.txn.read_timestamp()?;
             taken.repeat();
             if let Some(undo) = &undo {
-                undo.apply(&ctx, writer.txn)?;
+                surplus = undo.apply(&ctx, writer.txn)?;
+            }
+            if plan.reads_alone(&ctx) {
+                Box::pin(ctx.compute_constants(params)).await;
+            } else if first.is_none() {
+                first = Some(keys);
             }
         }
         Err(Error::new(
@@ -104,13 +149,15 @@ impl JoinSearch<'_> {
         ))
     }
 
+    /// Also gives the keys of the rows. `first`: those of the first run, if no others may be newer than the statement.
     async fn find(
         &self,
         writer: &mut Writer<'_>,
         ctx: &StatementContext,
         runtime: &Runtime,
         params: &[Datum],
-    ) -> Result<Found> {
+        first: Option<&KeySet>,
+    ) -> Result<(Found, KeySet)> {
         let mut rows = Rows::of(self.query, params, ctx, writer.txn, runtime).await?;
         let (mut found, mut known) = (Found::default(), KeySet::default());
         while let Some(row) = rows.next().await? {
@@ -119,6 +166,15 @@ impl JoinSearch<'_> {
                 continue;
             }
             let key = self.identity.key(&row);
+            if let (Some(first), Some(key)) = (first, &key)
+                && !self.is_from_source.is_some_and(|it| it(&row))
+                && !first.contains(key)?
+            {
+                let before = writer.ctx.view.get(key).await?;
+                if before != ctx.view.get(key).await? {
+                    continue;
+                }
+            }
             if let Some(key) = &key
                 && !known.insert(key, writer.txn)?
             {
@@ -129,7 +185,7 @@ impl JoinSearch<'_> {
             }
             found.push((key, row), writer.txn)?;
         }
-        Ok(found)
+        Ok((found, known))
     }
 
     /// `false`: a row has changed since the query's snapshot.

@@ -46,6 +46,8 @@ pub(super) struct Merge {
     identity: RowIdentity,
     /// By clause; `None`: DO NOTHING.
     pub actions: Vec<Option<DmlPlan>>,
+    /// By clause: it is one of NOT MATCHED BY SOURCE.
+    lacks_source: Vec<bool>,
     /// How many parameters of the statement's own come before the query's columns.
     own: usize,
     /// The column of the query that takes the value of `merge_action()`.
@@ -253,6 +255,9 @@ pub(super) fn plan(
         query,
         identity,
         actions,
+        lacks_source: (merge.clauses.iter())
+            .map(|it| it.clause_kind == MergeClauseKind::NotMatchedBySource)
+            .collect(),
         own,
         action_column: returned.as_ref().and_then(|it| it.action_column),
     }));
@@ -488,11 +493,15 @@ impl Join<'_> {
 }
 
 impl Merge {
-    fn action(&self, row: &Row) -> Option<&DmlPlan> {
+    fn clause(&self, row: &Row) -> Option<usize> {
         match row[self.identity.columns().end] {
-            Datum::Int4(at) => self.actions[at as usize].as_ref(),
+            Datum::Int4(at) => Some(at as usize),
             _ => None,
         }
+    }
+
+    fn action(&self, row: &Row) -> Option<&DmlPlan> {
+        self.actions[self.clause(row)?].as_ref()
     }
 
     pub async fn run<'a>(
@@ -507,8 +516,9 @@ impl Merge {
             identity: &self.identity,
             mode: LockMode::NoKeyUpdate,
             has_action: Some(&|row| self.action(row).is_some()),
+            is_from_source: Some(&|row| self.clause(row).is_some_and(|at| !self.lacks_source[at])),
         };
-        let mut pages = search.run(writer, runtime, params).await?;
+        let mut pages = search.run(plan, writer, runtime, params).await?;
         let mut result = DmlResult::default();
         let (mut page, mut taken) = (Vec::new().into_iter(), 0usize);
         loop {

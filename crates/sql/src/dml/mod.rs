@@ -12,7 +12,7 @@
 //! A row found at the snapshot is locked, and its newest version is judged again by the statement's
 //! condition. If the rows came from a query, the condition is the query: when a locked row is newer
 //! than the snapshot, the query is run again on a new snapshot with the locks kept, at most
-//! [`MAX_RESTARTS`] times.
+//! [`MAX_RESTARTS`] times. What becomes of rows that are newer than the statement is told in `writer::newer`.
 
 pub mod backlog;
 mod change;
@@ -87,7 +87,7 @@ use types::long_work::Many;
 use types::routine::Event;
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
 pub use writer::{Load, Loads, Pending};
-use writer::{Unfinished, Writer};
+use writer::{NewerContexts, Unfinished, Writer};
 
 /// How often a statement is run again because its rows changed under it. Each time it holds the locks of
 /// all rows found before, so that only rows new to it can make it start once more.
@@ -254,7 +254,9 @@ impl DmlPlan {
         let (policy, mut timer) = (ctx.wait_policy(), ctx.timer());
         txn.lock(&self.target.lock_key, LockMode::KeyShare, policy)
             .await?;
+        let newer = NewerContexts::default();
         let mut writer = Writer::new(&self.set, txn, ctx);
+        writer.newer = Some(&newer);
         writer.guard = self.guard.as_ref().map(|guard| (guard, runtime));
         if let Some(remote) = &self.target.remote {
             remote.must_allow(&format!("{}s", self.command.to_lowercase()), ctx)?;
@@ -280,6 +282,7 @@ impl DmlPlan {
             Work::Merge(merge) => Box::pin(merge.run(self, &mut writer, runtime, params)).await?,
             Work::Change(change) => change.run(self, &mut writer, runtime, params).await?,
         };
+        let ctx = newer.last().unwrap_or(ctx);
         if self.view_checks.is_some() {
             Box::pin(self.check_views(&mut result, writer.txn, ctx, runtime)).await?;
         }
@@ -300,6 +303,12 @@ impl DmlPlan {
         }
         timer.end(Part::Change(address(self)), result.rows.len());
         Ok(result)
+    }
+
+    /// Whether it may go on at a newer snapshot: no rule, other part or kept WITH query stays at the first one.
+    fn reads_alone(&self, ctx: &StatementContext) -> bool {
+        let parts = ctx.parts.as_ref();
+        self.rules.is_none() && parts.is_none_or(|it| it.can_move_on())
     }
 
     /// WITH CHECK OPTION, for the rows that it has written.

@@ -6,17 +6,18 @@
 //! The row executor is asked for little more than LIMIT wants, and again for more if need be.
 //! Cursors do the same with every query that can be traced, as they are read.
 //!
-//! A row that was changed after the snapshot is judged again, as READ COMMITTED wants it: see `changed`.
+//! A row that was changed after the snapshot is judged again, as READ COMMITTED wants it: see `changed`. If no row is left after
+//! that, the query runs again at a newer snapshot: what picked the old row, as `id = (SELECT max(id) …)` did, may pick another now.
 
 mod changed;
 mod sources;
 
 pub(crate) use sources::show_sources;
 
-use super::adopt;
 use super::insert::Rows;
 use super::locked_parts::locks_inside;
 use super::returning::select;
+use super::{MAX_RESTARTS, adopt};
 use crate::catalog::descriptor::ObjectId;
 use crate::context::StatementContext;
 use crate::direct::{DirectQuery, Input, Scalar, compile_query, limits};
@@ -134,11 +135,20 @@ impl RowLocks {
             }
             Way::Traced(traced) => {
                 let timer = ctx.timer();
-                let mut rows = traced.open(ctx, runtime, params, Some(txn)).await?;
-                let mut all = Vec::new();
-                while let Some(mut row) = rows.next(txn, runtime).await? {
-                    row.truncate(traced.width);
-                    all.push(row);
+                let (mut all, mut newer) = (Vec::new(), None);
+                for _ in 0..=MAX_RESTARTS {
+                    let ctx = newer.as_ref().unwrap_or(ctx);
+                    let mut rows = traced.open(ctx, runtime, params, Some(txn)).await?;
+                    while let Some(mut row) = rows.next(txn, runtime).await? {
+                        row.truncate(traced.width);
+                        all.push(row);
+                    }
+                    if !all.is_empty() || !rows.has_met_change || !traced.may_run_again(ctx) {
+                        break;
+                    }
+                    let now = Box::pin(rows.run.now(txn)).await?;
+                    Box::pin(now.compute_constants(params)).await;
+                    newer = Some(now);
                 }
                 timer.end(Part::Locks(address(self)), all.len());
                 Ok(all)
@@ -219,6 +229,14 @@ impl TracedQuery {
         })
     }
 
+    /// With SKIP LOCKED, no row is an answer like any other.
+    fn may_run_again(&self, ctx: &StatementContext) -> bool {
+        let skips = |it: &Source| matches!(it.lock, Some((_, LockWait::SkipLocked)));
+        !self.query.has_effects
+            && !self.sources.iter().any(skips)
+            && ctx.parts.as_ref().is_none_or(|it| it.can_move_on())
+    }
+
     /// Where a row of `table` is that one of this query's rows is made of. `None`: the query has none, or several.
     pub fn key_of(&self, table: ObjectId, row: &[Datum]) -> Option<Key> {
         let mut own = self.sources.iter().filter(|source| source.table == table);
@@ -246,6 +264,7 @@ impl TracedQuery {
             groups: Groups::default(),
             locked: VecDeque::new(),
             was_last_given: false,
+            has_met_change: false,
             seen: wanted.map(|_| BTreeSet::new()),
             run: Run {
                 query: Arc::clone(self),
@@ -291,6 +310,8 @@ pub struct TracedRows {
     locked: VecDeque<Row>,
     /// Behind a row that was skipped, as at the head of a queue, the next one is likely to be.
     was_last_given: bool,
+    /// A row was changed, gone or skipped when its turn came.
+    has_met_change: bool,
     run: Run,
     skip: usize,
     left: Option<usize>,
@@ -344,7 +365,8 @@ impl TracedRows {
                 }
             }
             let (run, locked) = (&self.run, &mut self.locked);
-            self.groups.lock(run, txn, runtime, row, locked).await?;
+            let found = self.groups.lock(run, txn, runtime, row, locked).await?;
+            self.has_met_change |= found >= Locked::Changed;
             self.was_last_given = !self.locked.is_empty();
         }
         Ok(None)

@@ -344,7 +344,10 @@ impl WithPlan {
     /// Whether one part changes or locks rows of a table, and the others only show what it returns, or insert it elsewhere.
     fn has_one_reader(&self) -> bool {
         let Some(reader) = self.changes().find(|it| !it.is_insert()) else {
-            return self.tables().count() == 1;
+            return match &self.main {
+                Main::Lock(query) => self.tables().count() == query.analyzed.tables.len(),
+                Main::Query(_) | Main::Change(_) => self.tables().count() == 1,
+            };
         };
         let inserts = self
             .changes()

@@ -20,6 +20,7 @@ mod foreign;
 mod inserting;
 mod load_keys;
 mod lookups;
+mod newer;
 mod parents;
 mod partitions;
 mod pending;
@@ -33,6 +34,7 @@ mod unique;
 use entries::ordered_indexes;
 pub use firing::Begun;
 pub use load_keys::{Load, LoadKeys, Loads};
+pub use newer::NewerContexts;
 use parents::Moved;
 pub use pending::Pending;
 use regions::Origin;
@@ -53,7 +55,7 @@ use crate::table_codec::Access;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use txn::kv::{Key, LockMode, ReadScope, Value};
-use txn::{LockedRow, Transaction};
+use txn::{KeySet, LockedRow, Transaction};
 use types::key::table_prefix;
 use types::packed::xid::Xid;
 use types::{Datum, Result, Row};
@@ -71,6 +73,10 @@ pub struct Writer<'a> {
     pub set: &'a PreparedSet,
     pub txn: &'a mut Transaction,
     pub ctx: &'a StatementContext,
+    /// Where it can keep another context. `None`: it stays with the one that it has.
+    pub(super) newer: Option<&'a NewerContexts>,
+    /// Rows that a BEFORE trigger has kept from being changed. A second search passes them over.
+    pub(super) refused: KeySet,
     /// Policies for the rows that the statement itself writes.
     pub(super) guard: Option<(&'a Guard, &'a Runtime)>,
     /// What is due, oldest first: `in_turn`, `earlier`, `pending`. See `settling`.
@@ -149,6 +155,8 @@ impl<'a> Writer<'a> {
             set,
             txn,
             ctx,
+            newer: None,
+            refused: KeySet::default(),
             guard: None,
             pending: VecDeque::new(),
             earlier: Backlog::default(),

@@ -103,6 +103,10 @@ impl Whole {
 }
 
 impl CommonRows {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.queries.lock().is_empty()
+    }
+
     pub(crate) fn find(&self, key: &Key) -> Option<Begun> {
         let queries = self.queries.lock();
         let found = queries.iter().find(|(known, _)| known == key);

@@ -5,12 +5,14 @@ use crate::access::Actor;
 use crate::catalog::descriptor::ObjectId;
 use crate::catalog::routines::Trigger;
 use crate::context::{ReadView, StatementContext};
+use crate::direct::Scalar;
 use crate::transaction_ids::routines::IdFunction;
+use crate::waiting::settled;
 use futures::FutureExt;
 use futures::channel::{mpsc, oneshot};
 use parking_lot::Mutex;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 use txn::Transaction;
 use types::routine::Event;
 use types::{Datum, Result};
@@ -21,8 +23,10 @@ pub struct CallQueue {
     requests: mpsc::UnboundedSender<Request>,
     /// The statement's transaction while it is lent, else a stand-in.
     pub lent: Mutex<Transaction>,
-    /// An error counts only if a row comes to the call.
-    pub constants: Mutex<Vec<Result<Datum>>>,
+    /// The calls that read no row, and so are made once for a snapshot.
+    pub constant_calls: OnceLock<Vec<Scalar>>,
+    /// Their values. An error counts only if a row comes to the call.
+    constants: Mutex<Vec<Result<Datum>>>,
     /// See [`StatementContext::call_as`].
     pub actor: Mutex<Option<Actor>>,
     pub answers: super::replay::Answers,
@@ -66,6 +70,7 @@ impl CallQueue {
         let queue = CallQueue {
             requests,
             lent: Mutex::new(txn.stand_in()),
+            constant_calls: OnceLock::new(),
             constants: Mutex::default(),
             actor: Mutex::default(),
             answers: Default::default(),
@@ -92,6 +97,33 @@ impl CallQueue {
 }
 
 impl StatementContext {
+    /// Makes the statement's constant calls at this context's snapshot. Answers from an earlier one are forgotten.
+    pub async fn compute_constants(&self, params: &[Datum]) {
+        let Some(queue) = &self.queue else {
+            return;
+        };
+        queue.answers.forget();
+        queue.constants.lock().clear();
+        for call in queue.constant_calls.get().into_iter().flatten() {
+            let value = settled(self, |ctx| call.eval(&[], params, ctx)).await;
+            queue.constants.lock().push(value);
+        }
+    }
+
+    /// Whether the constant calls give at this context's snapshot what they gave before. Their values stay.
+    pub async fn has_same_constants(&self, params: &[Datum]) -> bool {
+        let Some(queue) = &self.queue else {
+            return true;
+        };
+        let before = std::mem::take(&mut *queue.constants.lock());
+        self.compute_constants(params).await;
+        let mut constants = queue.constants.lock();
+        let mut pairs = before.iter().zip(constants.iter());
+        let is_same = pairs.all(|(a, b)| a.as_ref().ok() == b.as_ref().ok());
+        *constants = before;
+        is_same
+    }
+
     /// Lets routines use the transaction until the result is dropped. To be held while expressions are evaluated.
     #[inline]
     pub fn lend<'a>(&'a self, txn: &'a mut Transaction) -> Option<Loan<'a>> {

@@ -55,6 +55,8 @@ impl Change {
                     .await?;
                     return Ok(result);
                 };
+                // Its later executions read at the first snapshot.
+                writer.newer = None;
                 let parts = writer.ctx.parts.as_ref();
                 let rows = parts.and_then(|parts| parts.returned(each.slot()));
                 let rows = rows.ok_or_else(|| Error::internal("a part has not run"))?;
@@ -152,8 +154,9 @@ impl Change {
                     identity,
                     mode: self.mode,
                     has_action: None,
+                    is_from_source: None,
                 };
-                let joined = search.run(writer, runtime, params).await?;
+                let joined = search.run(plan, writer, runtime, params).await?;
                 self.change_joined(plan, writer, runtime, joined, params, &mut result)
                     .await?;
             }
@@ -240,21 +243,27 @@ impl Change {
                 }
             }
         }
-        let may_look_again = ctx.parts.as_ref().is_none_or(|it| it.has_one_reader);
         for pass in 0..=MAX_RESTARTS {
             let found = self.run_pass(
                 plan, writer, runtime, view, &paths, wanted, params, result, pass,
             );
             // A row that has gone may only have got another primary key: the newest snapshot tells.
             let is_gone = found.await?;
-            if !is_gone || !may_look_again || !writer.look_again().await? {
+            // Values that were computed once have served the earlier rows, and must fit the later ones.
+            let is_bound = result.assigned.iter().any(Option::is_some);
+            if !is_gone || is_bound || !plan.reads_alone(ctx) || !writer.look_again().await? {
                 break;
             }
+            let newer = writer.newest_context()?;
+            if !Box::pin(newer.has_same_constants(params)).await {
+                break;
+            }
+            writer.go_on_with(newer);
         }
         Ok(())
     }
 
-    /// Finds rows and changes them. In passes after the first, only those that this transaction has not written. Returns
+    /// Finds rows and changes them. In passes after the first, only those that were neither written nor refused. Returns
     /// whether one was gone when its lock was granted.
     #[expect(clippy::too_many_arguments, reason = "the parts of one step")]
     async fn run_pass(
@@ -301,7 +310,7 @@ impl Change {
                         continue;
                     }
                 }
-                if pass == 0 || !writer.txn.has_written(key)? {
+                if pass == 0 || !(writer.txn.has_written(key)? || writer.refused.contains(key)?) {
                     // A copy, which does not keep the page that it was read in.
                     keys.push(Key::copy_from_slice(key));
                 }

@@ -29,7 +29,7 @@ enum Group {
 }
 
 impl Groups {
-    /// Locks what `row` is made of, and adds to `out` what stands in its place.
+    /// Locks what `row` is made of, and adds to `out` what stands in its place. Returns how it has found that.
     pub(super) async fn lock(
         &mut self,
         run: &Run,
@@ -37,16 +37,16 @@ impl Groups {
         runtime: &Runtime,
         row: Row,
         out: &mut VecDeque<Row>,
-    ) -> Result<()> {
+    ) -> Result<Locked> {
         let locked = run.lock(txn, &row).await?;
         if locked == Locked::Gone {
-            return Ok(());
+            return Ok(locked);
         }
         let query = &run.query;
         let keys = run.locked_keys(&row);
         if let Some(group) = self.0.get_mut(&keys) {
             group.give(row, out);
-            return Ok(());
+            return Ok(locked);
         }
         let may_repeat = !query.is_of_tables || keys.len() < query.sources.len();
         let mut group = Group::Kept;
@@ -69,7 +69,7 @@ impl Groups {
         if may_repeat && (locked == Locked::Changed || query.sources.iter().any(may_change)) {
             self.0.insert(keys, group);
         }
-        Ok(())
+        Ok(locked)
     }
 }
 
@@ -96,7 +96,7 @@ impl Run {
     }
 
     /// Sees all that is committed in its tables, but not what other parts of the same statement have written.
-    async fn now(&self, txn: &mut Transaction) -> Result<StatementContext> {
+    pub(super) async fn now(&self, txn: &mut Transaction) -> Result<StatementContext> {
         let mut ctx = self.ctx.clone();
         if self.later {
             ctx.view.overlay = txn.overlay();

@@ -85,7 +85,12 @@ impl Writer<'_> {
                         return Err(regions::moved_too_often());
                     }
                     self.see_newest().await?;
-                    children = self.children(incoming, &values).await?;
+                    children = Vec::new();
+                    for key in self.children(incoming, &values).await? {
+                        if !self.refused.contains(&key)? {
+                            children.push(key);
+                        }
+                    }
                 }
                 // The default may be the very key that has gone.
                 if action == ReferentialAction::SetDefault

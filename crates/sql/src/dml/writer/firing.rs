@@ -215,7 +215,12 @@ impl Writer<'_> {
                 None => Box::pin(self.fire_before(trigger, event, &mut rows, &xmins)).await?,
             };
             match returned {
-                Some(Datum::Null) => return Ok(false),
+                Some(Datum::Null) => {
+                    if let Some((key, _)) = old {
+                        self.refused.insert(key, self.txn)?;
+                    }
+                    return Ok(false);
+                }
                 Some(returned) if new.is_some() => rows[0] = returned,
                 _ => {}
             }

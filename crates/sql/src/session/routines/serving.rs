@@ -9,7 +9,6 @@ use crate::routines::{CallQueue, Request};
 use crate::session::Session;
 use crate::session::prepared::{Plan, Prepared};
 use crate::spool::Spool;
-use crate::waiting::settled;
 use futures::StreamExt;
 use futures::channel::mpsc;
 use futures::future::{Either, select};
@@ -169,11 +168,11 @@ impl Session {
 }
 
 async fn compute_constants(prepared: &Prepared, params: &[Datum], ctx: &StatementContext) {
-    for (_, call) in &prepared.calls.constants {
-        let value = settled(ctx, |ctx| call.eval(&[], params, ctx)).await;
-        if let Some(queue) = &ctx.queue {
-            queue.constants.lock().push(value);
-        }
+    let calls = &prepared.calls.constants;
+    if let Some(queue) = ctx.queue.as_ref().filter(|_| !calls.is_empty()) {
+        let calls = || calls.iter().map(|(_, call)| call.clone()).collect();
+        queue.constant_calls.get_or_init(calls);
+        ctx.compute_constants(params).await;
     }
 }
 

@@ -32,6 +32,7 @@ pub(in crate::dml::insert) async fn find(
 }
 
 /// Other writers lock a row before its index entries. So a row is not waited for with the lock of the entry that has led to it.
+/// Nor with a weak lock of its own: those who refer to the row may want to change the rest of it.
 async fn find_and_lock(
     target: &Prepared,
     writer: &mut Writer<'_>,
@@ -44,13 +45,19 @@ async fn find_and_lock(
     let mut restarts = 0;
     loop {
         let other = find_by(target, writer, conflict, arbiters, row).await?;
-        if let Some(former) = awaited.take().filter(|it| other.as_ref() != Some(it)) {
+        // The key of a row that has gone may be the one that is locked for the proposed row now.
+        let is_for_insert = other.is_none() && arbiters.contains(&None);
+        if let Some(former) = awaited.take()
+            && other.as_ref() != Some(&former)
+            && !is_for_insert
+        {
             writer.txn.let_go(&former);
         }
         let (Some(key), Action::Update { mode, .. }) = (&other, &conflict.action) else {
             return Ok(other);
         };
-        if matches!(arbiters, [None]) || restarts == MAX_RESTARTS {
+        let is_locked = matches!(arbiters, [None]) && *mode == LockMode::NoKeyUpdate;
+        if is_locked || restarts == MAX_RESTARTS {
             return Ok(other);
         }
         // The row comes with its lock, so that `act` need not ask again.
