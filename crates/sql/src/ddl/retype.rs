@@ -137,6 +137,13 @@ async fn convert_rows(
     mut changed: Table,
     columns: &BTreeMap<usize, &NewType<'_>>,
 ) -> Result<Vec<Replaced>> {
+    if table.foreign.is_some() {
+        // Its values are read as text, by whatever type a column has.
+        for position in columns.keys() {
+            changed.columns[*position].missing = None;
+        }
+        return d.put_table(changed).map(|_| Vec::new());
+    }
     let is_empty = rows::has_stayed_empty(d, table).await?;
     let (mut replaced, mut values) = (Vec::new(), BTreeMap::new());
     for (&position, wanted) in columns {
