@@ -363,6 +363,18 @@ impl Given {
                 "COPY quote or escape outside of CSV mode",
             ));
         }
+        let forced = [
+            (
+                "FORCE_QUOTE",
+                self.force_quote_all || !self.force_quote.is_empty(),
+            ),
+            ("FORCE_NOT_NULL", !self.force_not_null.is_empty()),
+            ("FORCE_NULL", !self.force_null.is_empty()),
+        ];
+        if let Some((option, _)) = forced.iter().find(|(_, is_given)| *is_given && !csv) {
+            let message = format!("COPY {option} requires CSV mode");
+            return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
         let default_delimiter = if csv { "," } else { "\t" };
         let delimiter = one_byte(
             "delimiter",
@@ -372,6 +384,11 @@ impl Given {
             return Err(invalid(
                 "COPY delimiter cannot be newline or carriage return".into(),
             ));
+        }
+        // Behind a backslash these mean something else.
+        if !csv && matches!(delimiter, b'\\' | b'.' | b'a'..=b'z' | b'0'..=b'9') {
+            let delimiter = char::from(delimiter);
+            return Err(invalid(format!("COPY delimiter cannot be \"{delimiter}\"")));
         }
         let quote = one_byte("quote", self.quote.as_deref().unwrap_or("\""))?;
         if csv && quote == delimiter {
@@ -400,8 +417,24 @@ impl Given {
             force_null: self.force_null,
             encoding: self.encoding,
         };
+        check_null(&options)?;
         check_default(&options).map(|()| options)
     }
+}
+
+/// The text of NULL is written as it is, and must be read as one field.
+fn check_null(options: &CopyOptions) -> Result<()> {
+    let has = |byte| options.null.as_bytes().contains(&byte);
+    let message = if has(b'\n') || has(b'\r') {
+        "COPY null representation cannot use newline or carriage return"
+    } else if has(options.delimiter) {
+        "COPY delimiter character must not appear in the NULL specification"
+    } else if options.kind == CopyKind::Csv && has(options.quote) {
+        "CSV quote character must not appear in the NULL specification"
+    } else {
+        return Ok(());
+    };
+    Err(invalid(message.into()))
 }
 
 /// A field must be able to have the text of DEFAULT, and mean nothing else by it.
