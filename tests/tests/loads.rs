@@ -330,7 +330,7 @@ async fn a_first_line_is_loaded_skipped_or_compared_as_header_says() {
 }
 
 /// The tag or the state and context of the error, and then the notices.
-async fn copied(client: &mut Client, options: &str, data: &'static str) -> Vec<String> {
+async fn copied(client: &mut Client, options: &str, data: impl Into<bytes::Bytes>) -> Vec<String> {
     let (sql, session) = (
         format!("COPY o FROM STDIN ({options})"),
         &mut client.session,
@@ -433,5 +433,53 @@ async fn after_triggers_of_a_copy_see_all_its_rows() {
     client.ok(definitions).await;
     copy(&mut client, 1..=2100).await;
     assert_eq!(client.ok("SELECT n FROM seen").await, ["2100"; 3]);
+    world.end().await;
+}
+
+#[tokio::test]
+async fn the_routines_of_a_row_run_after_the_rows_before_it() {
+    let (world, mut client, _) = empty_table("int").await;
+    let definitions = "ALTER TABLE t ADD drawn serial, ADD current bigint;
+        CREATE TABLE parents (name text PRIMARY KEY); ALTER TABLE t ADD parent text DEFAULT 'p' REFERENCES parents;
+        CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+            NEW.current := currval('t_drawn_seq'); IF NEW.id = 1025 THEN INSERT INTO parents VALUES ('p'); END IF; RETURN NEW; END $$;
+        CREATE TRIGGER f BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION f()";
+    client.ok(definitions).await;
+    copy(&mut client, 1..=1025).await;
+    let right = "SELECT count(*) FROM t WHERE current = drawn";
+    assert_eq!(client.ok(right).await, ["1025"]);
+
+    let definitions = "CREATE TABLE o (n int PRIMARY KEY);
+        CREATE FUNCTION following() RETURNS int LANGUAGE sql AS 'SELECT coalesce(max(n), 0) + 1 FROM o';
+        ALTER TABLE o ALTER n SET DEFAULT following()";
+    client.ok(definitions).await;
+    let said = copied(&mut client, "DEFAULT 'd'", "d\nd\n7\nd\n").await;
+    assert_eq!(said, ["COPY 4"]);
+    let rows = client.ok("SELECT n FROM o ORDER BY n").await;
+    assert_eq!(rows, ["1", "2", "7", "8"]);
+    world.end().await;
+}
+
+#[tokio::test]
+async fn binary_data_that_would_be_misread_is_refused() {
+    let (world, mut client, _) = empty_table("int").await;
+    client.ok("CREATE TABLE o (n int)").await;
+    let file = |flags: u32, length: i32| {
+        let (flags, length) = (flags.to_be_bytes(), length.to_be_bytes());
+        [
+            &b"PGCOPY\n\xff\r\n\0"[..],
+            &flags,
+            &[0, 0, 0, 0, 0, 1],
+            &length,
+            &[0xff, 0xff],
+        ]
+        .concat()
+    };
+    let said = copied(&mut client, "FORMAT binary", file(0, -1)).await;
+    assert_eq!(said, ["COPY 1"]);
+    for wrong in [file(0, -1).repeat(2), file(0, -2), file(1 << 16, -1)] {
+        let said = copied(&mut client, "FORMAT binary", wrong).await;
+        assert!(said[0].starts_with("22P04"), "{said:?}");
+    }
     world.end().await;
 }

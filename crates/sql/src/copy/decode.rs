@@ -61,7 +61,7 @@ pub struct Decoder {
     at: usize,
     /// No more data will come.
     ended: bool,
-    /// The end marker was read; what follows is ignored.
+    /// The end marker was read; what follows is ignored, or an error in binary data.
     finished: bool,
     started: bool,
     /// Records given so far, the header included: the line number of errors.
@@ -100,7 +100,7 @@ impl Decoder {
             self.buffer.drain(..self.at);
             self.at = 0;
         }
-        if !self.finished {
+        if !self.finished || self.options.kind == CopyKind::Binary {
             self.buffer.extend_from_slice(data);
         }
     }
@@ -124,10 +124,14 @@ impl Decoder {
         loop {
             fields.clear();
             if self.finished || self.at >= self.buffer.len() {
-                if self.ended && !self.started && self.options.kind == CopyKind::Binary {
-                    return Err(no_signature());
-                }
-                return Ok(false);
+                return match self.options.kind {
+                    CopyKind::Binary if self.ended && !self.started => Err(no_signature()),
+                    // Two files in a row: the rows of the second would be lost.
+                    CopyKind::Binary if self.unread_bytes() > 0 => {
+                        Err(bad_format("received copy data after EOF marker"))
+                    }
+                    _ => Ok(false),
+                };
             }
             if self.buffer.len() - self.at > MAX_RECORD_BYTES {
                 return Err(Error::new(
@@ -224,6 +228,12 @@ impl Decoder {
             if !header.starts_with(BINARY_SIGNATURE) {
                 return Err(no_signature());
             }
+            // A reader must know each of the upper 16 flags that is set.
+            if be_u32(&header[BINARY_SIGNATURE.len()..]) >> 16 != 0 {
+                return Err(bad_format(
+                    "unrecognized critical flags in COPY file header",
+                ));
+            }
             let extension = be_u32(&header[BINARY_SIGNATURE.len() + 4..]) as usize;
             let length = BINARY_SIGNATURE.len() + 8 + extension;
             if self.peek(self.at, length).is_none() {
@@ -239,8 +249,8 @@ impl Decoder {
         let count = i16::from_be_bytes([count[0], count[1]]);
         at += 2;
         if count == -1 {
-            self.finished = true;
-            return Ok(false);
+            (self.finished, self.at) = (true, at);
+            return self.next_record(fields);
         }
         for _ in 0..count {
             let Some(length) = self.peek(at, 4) else {
@@ -249,6 +259,9 @@ impl Decoder {
             let length = be_u32(length) as i32;
             at += 4;
             let Ok(length) = usize::try_from(length) else {
+                if length != -1 {
+                    return Err(bad_format("invalid field size"));
+                }
                 fields.places.push(None);
                 continue;
             };

@@ -1,12 +1,16 @@
 //! Rows that come in batches and count as one statement, without a plan.
 
 use super::backlog::Backlog;
-use super::prepared::Prepared;
+use super::prepared::{ColumnDefault, Prepared};
+use super::writer::ahead::ROWS_AHEAD;
 use super::writer::{self, Pending, Writer};
 use super::{ConstraintModes, DeferredChecks, DmlResult, PreparedSet, defaulted};
 use crate::catalog::descriptor::Table;
 use crate::context::StatementContext;
+use crate::direct::Scalar;
+use crate::functions::Volatility;
 use crate::query::planner::Planner;
+use crate::waiting::settled;
 use sqlparser::ast;
 use std::sync::Arc;
 use txn::Transaction;
@@ -26,10 +30,23 @@ pub struct TableWriter {
     held: Backlog<Pending>,
     deferred: Backlog<Pending>,
     /// See [`TableWriter::take_only`].
-    condition: Option<crate::direct::Scalar>,
+    condition: Option<Scalar>,
+    /// A volatile routine in a default or the condition has run a statement, so it is to see the rows before its own. Most of them only
+    /// compute an id, and leave the rows their batches.
+    is_one_by_one: bool,
     load_keys: writer::LoadKeys,
     /// After an error of [`TableWriter::insert`]: the number of the row that it was at, from 0 on.
     pub row_in_turn: Option<usize>,
+}
+
+/// Rows that are ready to be written together.
+#[derive(Default)]
+struct Run {
+    rows: Vec<Row>,
+    /// Theirs in the batch.
+    numbers: Vec<usize>,
+    /// By earlier runs of the batch.
+    written: u64,
 }
 
 impl TableWriter {
@@ -38,6 +55,7 @@ impl TableWriter {
         let target = set.get(table.oid)?.clone();
         Ok(TableWriter {
             condition: None,
+            is_one_by_one: false,
             load_keys: writer::LoadKeys::Undecided,
             row_in_turn: None,
             events: Vec::new(),
@@ -73,61 +91,14 @@ impl TableWriter {
         txn.lock(&self.target.lock_key, LockMode::KeyShare, policy)
             .await?;
         let ctx = &ctx.with_calls();
-        let missing: Vec<usize> = self.defaulted(columns);
-        let mut result = DmlResult::default();
-        let mut writer = Writer::new(&self.set, txn, ctx);
+        let (set, target) = (Arc::clone(&self.set), Arc::clone(&self.target));
+        let mut writer = Writer::new(&set, txn, ctx);
         writer.events = std::mem::take(&mut self.events);
-        writer.begin_event(&self.target, Event::Insert, &[]).await?;
-        writer.note_defaults(&self.target, |position| !columns.contains(&position));
-        let width = self.target.table.columns.len();
-        let mut rows = if columns.iter().copied().eq(0..width) && defaults.is_empty() {
-            rows
-        } else {
-            let _loan = ctx.lend(writer.txn);
-            let count = rows.len();
-            let mut whole = Vec::with_capacity(count);
-            let mut defaults = defaults.iter().peekable();
-            for given in rows {
-                self.row_in_turn = Some(whole.len());
-                ctx.expect_rows(count - whole.len());
-                let mut row = vec![Datum::Null; width];
-                for (position, value) in columns.iter().zip(given) {
-                    row[*position] = value;
-                }
-                while let Some((_, position)) = defaults.next_if(|it| it.0 == whole.len()) {
-                    row[*position] = self.target.default_value(*position, ctx).await?;
-                }
-                for position in &missing {
-                    row[*position] = self.target.default_value(*position, ctx).await?;
-                }
-                whole.push(row);
-            }
-            whole
-        };
-        // Of the rows that the condition leaves.
-        let mut numbers = Vec::new();
-        if let Some(condition) = &self.condition {
-            let _loan = ctx.lend(writer.txn);
-            for (number, row) in std::mem::take(&mut rows).into_iter().enumerate() {
-                self.row_in_turn = Some(number);
-                if crate::waiting::settled(ctx, |ctx| condition.holds(&row, &[], ctx)).await? {
-                    rows.push(row);
-                    numbers.push(number);
-                }
-            }
-        }
-        let as_given = |number: usize| numbers.get(number).copied().unwrap_or(number);
-        if writer.events.is_empty() {
-            writer.load_keys = self.load_keys;
-            let inserted = writer.insert_all(&self.target, rows).await;
-            self.row_in_turn = writer.failed_row.map(as_given);
-            result.affected = inserted?.len() as u64;
-            self.load_keys = writer.load_keys;
-        } else {
-            let inserted = writer.insert_firing(&self.target, rows).await;
-            self.row_in_turn = writer.failed_row.map(as_given);
-            result.affected = inserted?;
-        }
+        writer.begin_event(&target, Event::Insert, &[]).await?;
+        writer.note_defaults(&target, |position| !columns.contains(&position));
+        writer.load_keys = self.load_keys;
+        let affected = self.write_all(&mut writer, columns, rows, defaults).await?;
+        self.load_keys = writer.load_keys;
         self.row_in_turn = None;
         if writer.fires_after_rows()? {
             writer.hold_back(&mut self.held)?;
@@ -138,7 +109,10 @@ impl TableWriter {
         self.orphans = writer.orphans.take().unwrap_or_default();
         self.events = std::mem::take(&mut writer.events);
         self.deferred = writer.deferred;
-        Ok(result)
+        Ok(DmlResult {
+            affected,
+            ..DmlResult::default()
+        })
     }
 
     /// After the last rows. Returns what waits for the end of the transaction.
@@ -167,7 +141,91 @@ impl TableWriter {
         ))
     }
 
-    fn defaulted(&self, given: &[usize]) -> Vec<usize> {
-        defaulted(&self.target, given)
+    /// Each row gets its defaults, the condition and its BEFORE triggers before the next one does: `currval` can tell.
+    async fn write_all(
+        &mut self,
+        writer: &mut Writer<'_>,
+        columns: &[usize],
+        rows: Vec<Row>,
+        defaults: &[(usize, usize)],
+    ) -> Result<u64> {
+        let (ctx, target, count) = (writer.ctx, Arc::clone(&self.target), rows.len());
+        let (width, missing) = (target.table.columns.len(), defaulted(&target, columns));
+        let is_whole = columns.iter().copied().eq(0..width) && defaults.is_empty();
+        let fires = !writer.events.is_empty();
+        let most = match fires {
+            false => count,
+            true if writer.should_look_ahead(&target) => ROWS_AHEAD,
+            true => 1,
+        };
+        let calls_volatile = self.calls_volatile_routines();
+        let (mut defaults, mut run) = (defaults.iter().peekable(), Run::default());
+        for (number, mut row) in rows.into_iter().enumerate() {
+            self.row_in_turn = Some(number);
+            let (statements, mut is_wanted) = (writer.txn.statements(), true);
+            if !is_whole {
+                let _loan = ctx.lend(writer.txn);
+                ctx.expect_rows(count - number);
+                let given = std::mem::replace(&mut row, vec![Datum::Null; width]);
+                for (position, value) in columns.iter().zip(given) {
+                    row[*position] = value;
+                }
+                while let Some((_, position)) = defaults.next_if(|it| it.0 == number) {
+                    row[*position] = target.default_value(*position, ctx).await?;
+                }
+                for position in &missing {
+                    row[*position] = target.default_value(*position, ctx).await?;
+                }
+            }
+            if let Some(condition) = &self.condition {
+                let _loan = ctx.lend(writer.txn);
+                is_wanted = settled(ctx, |ctx| condition.holds(&row, &[], ctx)).await?;
+            }
+            self.is_one_by_one |= calls_volatile && writer.txn.statements() != statements;
+            if is_wanted && fires {
+                let tried = match run.rows.is_empty() {
+                    true => None,
+                    false => writer.try_before_insert(&target, &mut row),
+                };
+                is_wanted = match tried {
+                    Some(is_wanted) => is_wanted,
+                    None => {
+                        self.write_run(writer, &mut run).await?;
+                        self.row_in_turn = Some(number);
+                        writer.before_row(&target, None, Some(&mut row)).await?
+                    }
+                };
+            }
+            if is_wanted {
+                run.rows.push(row);
+                run.numbers.push(number);
+            }
+            if self.is_one_by_one || run.rows.len() >= most {
+                self.write_run(writer, &mut run).await?;
+            }
+        }
+        self.write_run(writer, &mut run).await?;
+        Ok(run.written)
+    }
+
+    async fn write_run(&mut self, writer: &mut Writer<'_>, run: &mut Run) -> Result<()> {
+        let inserted = (writer.insert_all(&self.target, std::mem::take(&mut run.rows))).await;
+        self.row_in_turn = (writer.failed_row).and_then(|at| run.numbers.get(at).copied());
+        run.numbers.clear();
+        run.written += inserted?.len() as u64;
+        Ok(())
+    }
+
+    /// In a default or the condition. Others read at the statement's snapshot.
+    fn calls_volatile_routines(&self) -> bool {
+        let defaults = self.target.defaults.iter().filter_map(|it| match it {
+            ColumnDefault::Value(value) => Some(value.scalar()),
+            _ => None,
+        });
+        let mut is_call = |part: &Scalar| {
+            matches!(part, Scalar::Call { function, .. }
+                if function.callee.is_some() && function.volatility == Volatility::Volatile)
+        };
+        (defaults.chain(&self.condition)).any(|it| it.any(&mut is_call))
     }
 }

@@ -143,31 +143,6 @@ impl Writer<'_> {
         Ok(rows)
     }
 
-    /// The same with their BEFORE triggers. Returns how many those have let through.
-    pub async fn insert_firing(&mut self, prepared: &Prepared, rows: Vec<Row>) -> Result<u64> {
-        let gathers = self.should_look_ahead(prepared);
-        let (mut rows, mut count) = (rows.into_iter().enumerate().peekable(), 0);
-        while let Some((first, mut row)) = rows.next() {
-            let fired = self.before_row(prepared, None, Some(&mut row)).await;
-            if !fired.inspect_err(|_| self.failed_row = Some(first))? {
-                continue;
-            }
-            let mut run = vec![row];
-            while gathers
-                && let Some((_, next)) = rows.peek_mut()
-                && run.len() < ROWS_AHEAD
-                && self.try_before_insert(prepared, next) == Some(true)
-            {
-                run.extend(rows.next().map(|(_, row)| row));
-            }
-            let inserted = self.insert_all(prepared, run).await;
-            let inserted =
-                inserted.inspect_err(|_| self.failed_row = self.failed_row.map(|it| first + it))?;
-            count += inserted.len() as u64;
-        }
-        Ok(count)
-    }
-
     /// Inserts all rows at once if nothing is in the way of any. Else, or if there is anything wrong
     /// with one of them, changes nothing and returns `false`: inserted one by one, the first that
     /// fails is the one whose error the client gets.

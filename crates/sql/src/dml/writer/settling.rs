@@ -253,7 +253,8 @@ impl<'a> Writer<'a> {
                 let checked = self.require_parent(&prepared, key, &values).await;
                 if let (Err(error), Some(orphans)) = (&checked, &mut self.orphans)
                     && error.state == SqlState::FOREIGN_KEY_VIOLATION
-                    && refers_to_itself(&prepared, key, self.ctx)
+                    // A trigger of a later row may write the parent.
+                    && (refers_to_itself(&prepared, key, self.ctx) || !self.events.is_empty())
                 {
                     return orphans.push(Pending::Child { table, key, at }, self.txn);
                 }
