@@ -109,11 +109,21 @@ struct Total {
 
 impl Accumulator for Total {
     fn update_batch(&mut self, values: &[ArrayRef]) -> Result<()> {
-        let mut sum = self.sum;
-        for value in values[0].as_primitive::<Float64Type>().iter().flatten() {
-            sum.add(value, 1)?;
+        let values = values[0].as_primitive::<Float64Type>();
+        let add = |sum, value| sum + value;
+        let sum: f64 = match values.null_count() {
+            0 => values.values().iter().copied().fold(self.sum.value, add),
+            _ => values.iter().flatten().fold(self.sum.value, add),
+        };
+        // A sum that has overflowed is never finite again, so only such a batch is checked value by value.
+        if !sum.is_finite() {
+            return values
+                .iter()
+                .flatten()
+                .try_for_each(|it| self.sum.add(it, 1));
         }
-        self.sum = sum;
+        self.sum.value = sum;
+        self.sum.count += (values.len() - values.null_count()) as i64;
         Ok(())
     }
 
