@@ -1,6 +1,6 @@
 //! Runs `slt/*.slt`, each on a fresh store in memory, through the session that the wire layer uses: once on one shard,
-//! once with the rows of every table, and each of its indexes, in a shard of their own, once with next to no memory for writes, and once
-//! in DataFusion. The second and third take a share of the files ([`sim::share_of`]); `SLT=name` runs one file in all four.
+//! once with the rows of every table, and each of its indexes, in a shard of their own, once with next to no memory for writes, once
+//! with parameters for literals, and once in DataFusion. The middle three take a share of the files ([`sim::share_of`]); `SLT=name` runs one file in all five.
 //! `SLT_LOCALE=en_US` gives the database that locale: then only answers in the order of texts, and plans of LIKE, should differ.
 
 use bytes::Bytes;
@@ -17,6 +17,7 @@ type Answer = Result<DBOutput<DefaultColumnType>, Error>;
 
 pub struct Client {
     session: Session,
+    lifts_literals: bool,
 }
 
 impl Client {
@@ -27,10 +28,20 @@ impl Client {
             ..StartupParams::default()
         };
         let session = instance.connect(parameters).await?;
-        Ok(Client { session })
+        Ok(Client::of(session))
+    }
+
+    fn of(session: Session) -> Client {
+        Client {
+            session,
+            lifts_literals: false,
+        }
     }
 
     async fn answer(&mut self, sql: &str) -> Answer {
+        if self.lifts_literals {
+            self.session.assume_shape_has_run(sql).await;
+        }
         let mut query = self.session.simple(sql);
         let mut output = DBOutput::StatementComplete(0);
         while let Some(response) = self.session.next_simple(&mut query).await {
@@ -103,7 +114,7 @@ pub async fn with_locale(instance: &Arc<Instance>, locale: &str) -> Result<(), E
         ..StartupParams::default()
     };
     let session = instance.connect(parameters).await?;
-    let mut client = Client { session };
+    let mut client = Client::of(session);
     client.answer("DROP DATABASE phantom").await?;
     let create = format!("CREATE DATABASE phantom LOCALE '{locale}'");
     client.answer(&create).await.map(drop)
@@ -128,6 +139,12 @@ async fn features_when_transactions_spill() {
     run_files(Layout::Spilling).await;
 }
 
+/// Applications repeat their statements, and from the second of a shape on the plan has parameters. Scripts seldom do.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn features_with_lifted_literals() {
+    run_files(Layout::Lifted).await;
+}
+
 /// These tables are small, so that the others leave little to it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn features_in_datafusion() {
@@ -139,6 +156,7 @@ enum Layout {
     OneShard,
     ManyShards,
     Spilling,
+    Lifted,
     DataFusion,
 }
 
@@ -150,7 +168,7 @@ impl Layout {
         match self {
             Layout::OneShard | Layout::DataFusion => true,
             Layout::Spilling if name.starts_with(b"large_") => true,
-            Layout::ManyShards | Layout::Spilling => lot % 4 < sim::share_of(4),
+            Layout::ManyShards | Layout::Spilling | Layout::Lifted => lot % 4 < sim::share_of(4),
         }
     }
 
@@ -158,7 +176,9 @@ impl Layout {
     fn left_out(self) -> &'static [&'static str] {
         match self {
             Layout::OneShard => &[],
-            Layout::ManyShards | Layout::Spilling => &["admission.slt", "catalog_renewal.slt"],
+            Layout::ManyShards | Layout::Spilling | Layout::Lifted => {
+                &["admission.slt", "catalog_renewal.slt"]
+            }
             // Builds of indexes, and indexes that only the row executor reads.
             Layout::DataFusion => &[
                 "inverted_indexes.slt",
@@ -246,6 +266,7 @@ async fn run_file(file: &Path, layout: Layout) -> Result<(), String> {
         let instance = Arc::clone(&instance);
         async move {
             let mut client = Client::new(&instance).await?;
+            client.lifts_literals = layout == Layout::Lifted;
             if layout == Layout::DataFusion {
                 client.run("SET phantom.executor = 'datafusion'").await?;
             }

@@ -2,7 +2,7 @@
 //! transaction unless they say BEGIN (manual, section 55.2.2.1).
 
 use super::Session;
-use super::prepared::Prepared;
+use super::prepared::{Prepared, same_columns};
 use super::retry::Place;
 use super::traces::Commented;
 use crate::query::casts::is_read_by_the_clock;
@@ -90,7 +90,7 @@ impl Session {
             // Still open only if rows, or the data of COPY, have passed between two calls.
             return self.end_unwatched().await.err().map(Err);
         };
-        let is_alike = |shape: &Arc<Prepared>| matches!(&step, Step::Ready(own, _) if super::prepared::same_columns(own.columns.as_deref(), shape.columns.as_deref()));
+        let is_alike = |shape: &Arc<Prepared>| matches!(&step, Step::Ready(own, _) if same_columns(own.columns.as_deref(), shape.columns.as_deref()));
         let shape = query.shape.take().filter(is_alike);
         self.shared.used_batches.store(false, Relaxed);
         let result = self.run_step(step, sql, query.steps.is_empty()).await;
@@ -103,6 +103,19 @@ impl Session {
             query.steps.clear();
         }
         Some(result)
+    }
+
+    /// For tests: runs nothing, but lets a statement use the plan without its literals, as if another of its shape had run.
+    pub async fn assume_shape_has_run(&mut self, sql: &str) {
+        self.refresh_settings();
+        let (mut shape, bare) = (None, Commented::of(sql).bare);
+        if self.cached_step(sql, bare, &mut shape).await.is_ok()
+            && let Some(shape) = shape
+            && let Ok(own) = self.plan_text(sql.into()).await
+        {
+            let is_alike = same_columns(own.columns.as_deref(), shape.columns.as_deref());
+            shape.is_small.store(is_alike, Relaxed);
+        }
     }
 
     async fn run_step(&mut self, step: Step, sql: &str, last: bool) -> Result<Response> {
