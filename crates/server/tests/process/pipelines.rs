@@ -117,6 +117,10 @@ fn a_pipeline_counts_as_a_block(client: &mut Raw, _: &Node) {
     let modes = "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE, READ ONLY";
     let answers = client.pipeline(&[modes, "SHOW transaction_isolation", INSERT]);
     assert_eq!(answers, ["serializable", "25006"]);
+    let by_name = "SET transaction_read_only = on";
+    assert_eq!(client.pipeline(&[by_name, INSERT]), ["25006"]);
+    assert!(client.pipeline(&[by_name]).is_empty());
+    assert_eq!(client.pipeline(&["SHOW transaction_read_only"]), ["off"]);
     assert_eq!(client.pipeline(&["LOCK t"]), ["25P01"]);
     let answers = client.pipeline(&[
         "SELECT 1",

@@ -279,7 +279,8 @@ impl Session {
 
     fn run_set(&mut self, name: &str, value: &SetValue, local: bool) -> Result<&'static str> {
         let catalog = self.catalog();
-        if self.is_in_script && name.starts_with("transaction_") {
+        if name.starts_with("transaction_") {
+            // Also at the head of a pipeline, whose modes it sets.
             self.ensure_active();
         }
         if let (Some(_), SetValue::Text(text)) = (&self.active, value) {
