@@ -505,3 +505,23 @@ fn an_index_agrees_with_its_table_after_any_order_of_statements() {
         "{built} {refused} {waited}"
     );
 }
+
+#[tokio::test]
+async fn a_job_has_the_settings_of_its_session() {
+    let world = World::new().await;
+    let mut client = world.client(0).await;
+    let fill = format!(
+        "CREATE SCHEMA app; SET search_path = app; SET TimeZone = 'Asia/Tokyo'; SET app.year = 2020;
+         CREATE FUNCTION wanted() RETURNS int LANGUAGE sql RETURN current_setting('app.year')::int;
+         CREATE FUNCTION fits(d date) RETURNS bool LANGUAGE sql AS 'SELECT extract(year FROM d) = wanted()';
+         CREATE TABLE t (id int PRIMARY KEY, at timestamptz);
+         INSERT INTO t SELECT g, CASE g WHEN 1 THEN timestamptz '2020-01-01 01:00' END FROM generate_series(1, {ROWS}) g"
+    );
+    client.ok(&fill).await;
+    let earlier = "ALTER TABLE t ADD CHECK (at::date < '2020-01-01')";
+    assert_eq!(client.fails(earlier).await, "23514");
+    client
+        .ok("ALTER TABLE t ADD CHECK (at IS NULL OR fits(at::date))")
+        .await;
+    world.end().await;
+}

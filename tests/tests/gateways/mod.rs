@@ -7,6 +7,7 @@ mod names;
 mod needs;
 mod numbers;
 mod parts;
+mod plans;
 mod prepared;
 pub mod random;
 mod snapshots;

@@ -130,6 +130,7 @@ pub struct Session {
     is_in_script: bool,
     /// What it has left to jobs, and waits for.
     jobs: Vec<Job>,
+    lifted: simple::Lifted,
     kept: Kept,
     pub(crate) admission: admission::Admission,
     /// The newest timestamp at which it has read or committed.
@@ -208,6 +209,7 @@ impl Session {
             is_alone: false,
             is_in_script: false,
             jobs: Vec::new(),
+            lifted: Default::default(),
             kept: Kept::new(context),
             admission: Default::default(),
             routines: Default::default(),

@@ -501,6 +501,9 @@ impl Session {
         if self.is_current(&prepared) {
             return Ok((self.with_values(prepared, &params)?, params));
         }
+        if self.is_lifted(&prepared) {
+            return Ok((Box::pin(self.plan_as_written()).await?, Cow::Borrowed(&[])));
+        }
         let declared = prepared.declared.clone();
         let current = Box::pin(self.plan_again(&prepared, declared)).await?;
         let (before, now) = (&prepared.parameter_types, &current.parameter_types);

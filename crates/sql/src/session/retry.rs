@@ -80,11 +80,13 @@ impl Session {
         let seeded = self.shared.seeded.lock().clone();
         let mut retries = 0;
         loop {
+            self.lifted.begin(&prepared, written);
             let mut answer = {
                 let once = pin!(self.execute_once(Arc::clone(&prepared), params, place));
                 let once = timed(stopwatch.as_deref(), &mut thread_nanos, once);
                 begun.span.during(once).await
             };
+            self.lifted.end();
             let may_retry = |error| alone && retries < MAX_RETRIES && self.may_start_over(error);
             if !answer.as_ref().is_err_and(may_retry) {
                 self.note_answer(&answer, thread_nanos);

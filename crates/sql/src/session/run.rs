@@ -109,9 +109,10 @@ impl Session {
     async fn finish_jobs(&mut self) -> Result<()> {
         let jobs = std::mem::take(&mut self.jobs);
         self.commit_active().await?;
+        let settings = self.shared.settings.lock().of_expressions();
         for job in jobs {
             let id = job.id;
-            self.instance.run_job(job);
+            self.instance.run_job_with(job, settings.clone());
             self.instance.job_end(id, &self.shared.cancel).await?;
         }
         Ok(())
@@ -147,7 +148,8 @@ impl Session {
         let (prepared, params) = self.begin_planned(prepared, params).await?;
         let params = &params[..];
         let Plan::Query { analyzed, direct } = &prepared.plan else {
-            return Err(Error::internal("a query was planned as something else"));
+            // After a definition its rows are locked in parts.
+            return self.dispatch(prepared, params).await;
         };
         if !analyzed.locking.is_empty() {
             let locked = prepared.query_locks.iter().map(Vec::as_slice);
@@ -242,6 +244,10 @@ impl Session {
         for attempt in 0..MAX_REPLANS {
             if !(is_planned_under_locks && self.stays(&prepared, attempt)) {
                 (prepared, params) = self.current_with(prepared, params).await?;
+            }
+            if let Plan::Query { .. } = &prepared.plan {
+                // After a definition it needs no parts to lock its rows.
+                return self.dispatch(prepared, &params).await;
             }
             let pruned = match &prepared.plan {
                 Plan::Change(plan)
@@ -501,9 +507,7 @@ fn is_concurrent_index(statement: &Statement) -> bool {
 /// Is carried out from its syntax, and looks names up before its snapshot is taken.
 pub(super) fn looks_names_up(statement: &Statement) -> bool {
     if let Statement::Set { name, .. } = statement {
-        return ["role", "session_authorization"]
-            .iter()
-            .any(|known| known.eq_ignore_ascii_case(name));
+        return super::settings::needs_rights(name);
     }
     matches!(
         statement,

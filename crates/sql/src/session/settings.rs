@@ -2,9 +2,11 @@
 //! them. A name with a dot is a custom setting; any other unknown name is 42704.
 
 mod identity;
+mod lent;
 mod system;
 
-pub use identity::may_set;
+pub use identity::{may_set, needs_rights};
+pub use lent::LentSettings;
 pub use system::SystemValues;
 
 use super::settings_table::{Definition, Kind, definition, definitions, display_name};

@@ -35,6 +35,32 @@ impl SimpleQuery<'_> {
     }
 }
 
+/// Room that a session keeps for the text of its next statement.
+const KEPT_TEXT_BYTES: usize = 4096;
+
+/// The running statement as it was written, if its literals were lifted out. They were read for the types of one plan, and may have
+/// lost what another type would keep. So a plan that turns out to be outdated gives way to that of this text.
+#[derive(Default)]
+pub(super) struct Lifted {
+    /// The address of that plan, which lives as long as the statement runs.
+    plan: Option<usize>,
+    text: String,
+}
+
+impl Lifted {
+    pub fn begin(&mut self, plan: &Arc<Prepared>, written: Option<&str>) {
+        self.end();
+        self.plan = written.map(|_| Arc::as_ptr(plan).addr());
+        self.text.push_str(written.unwrap_or_default());
+    }
+
+    pub fn end(&mut self) {
+        self.plan = None;
+        self.text.clear();
+        self.text.shrink_to(KEPT_TEXT_BYTES);
+    }
+}
+
 enum Step {
     Ready(Arc<Prepared>, Vec<Datum>),
     /// Planned when its turn comes: earlier statements may make what it needs. It is parsed again then, since the trees of a
@@ -212,6 +238,22 @@ impl Session {
         Ok(prepared)
     }
 
+    /// Whether the parameters of this plan are the literals of the client's running statement.
+    pub(super) fn is_lifted(&self, plan: &Arc<Prepared>) -> bool {
+        self.lifted.plan == Some(Arc::as_ptr(plan).addr()) && !self.in_routine()
+    }
+
+    /// Plans that statement with its literals.
+    pub(super) async fn plan_as_written(&mut self) -> Result<Arc<Prepared>> {
+        let mut sql = self.lifted.text.clone();
+        if self.kept.backslash_escapes {
+            sql = syntax::lexer::with_escape_strings(&sql)?;
+        }
+        let range = split_statements(&sql)?.into_iter().next();
+        let text = &sql[range.unwrap_or_default()];
+        self.plan_text(text.into()).await.map(Arc::new)
+    }
+
     /// Plans a statement without parameters, and keeps the plan.
     async fn plan_cached(&mut self, text: &str) -> Result<Arc<Prepared>> {
         let prepared = Arc::new(self.plan_text(text.into()).await?);
@@ -250,10 +292,12 @@ impl Session {
                 return Ok(None);
             }
             self.explain_of_kept(&normalised.key, in_key)
-        } else if let Some(plan) = self.kept_plan(&normalised.key) {
-            Some(self.cached(&normalised.key, plan).await?)
         } else {
-            self.plan_normalised(&normalised)?
+            let kept = self.kept_plan(&normalised.key);
+            match kept.filter(|it| self.is_current(it)) {
+                None => self.plan_normalised(&normalised)?,
+                kept => kept,
+            }
         };
         let Some(plan) = plan else {
             return Ok(None);

@@ -1,6 +1,6 @@
 //! What an instance does for a job that it owns: one step after the other, each a transaction of a session that no client has.
 
-use super::settings::Settings;
+use super::settings::{LentSettings, Settings};
 use super::shared::SessionShared;
 use super::transaction::BlockState;
 use super::{Identity, Session};
@@ -28,7 +28,12 @@ const MAX_REST: Duration = Duration::from_secs(1);
 const DELETION_REST: Duration = Duration::from_millis(50);
 
 /// Does a job until it has ended, the instance is gone, or another one has the job.
-pub(crate) async fn work(weak: &Weak<Instance>, mut job: Job, canceled: &CancelToken) {
+pub(crate) async fn work(
+    weak: &Weak<Instance>,
+    mut job: Job,
+    settings: &LentSettings,
+    canceled: &CancelToken,
+) {
     if job.work == Work::Backup {
         return Box::pin(crate::backup::worker::work(weak, job, canceled)).await;
     }
@@ -54,6 +59,7 @@ pub(crate) async fn work(weak: &Weak<Instance>, mut job: Job, canceled: &CancelT
         }
         let clock = Arc::clone(&instance.env.clock);
         let mut session = Session::of_job(&instance, job.database);
+        session.shared.with_settings(|own| own.adopt(settings));
         let began_nanos = clock.monotonic_nanos();
         let done = {
             let step = pin!(jobs::contained(session.step(

@@ -227,6 +227,12 @@ impl Settings {
     }
 }
 
+/// Whether it depends on the definitions of roles who may change this setting.
+pub fn needs_rights(name: &str) -> bool {
+    let mut guarded = [ROLE, SESSION].iter().chain(OF_SUPERUSERS);
+    guarded.any(|known| known.eq_ignore_ascii_case(name))
+}
+
 /// 42501 for a setting that is not this role's to change.
 pub fn may_set(catalog: &Catalog, authority: Authority, name: &str) -> Result<()> {
     let is_guarded = OF_SUPERUSERS
