@@ -63,7 +63,8 @@ impl Binder<'_> {
         Ok(arguments)
     }
 
-    fn padded_to(&mut self, array: Typed, length: u32) -> Result<Typed> {
+    /// An array whose elements have this length, or more if they need it without their blanks.
+    pub(super) fn padded_to(&mut self, array: Typed, length: u32) -> Result<Typed> {
         let wanted = SqlType::array_of(SqlType::Char(length));
         if length > 0 && array.ty == wanted {
             return Ok(array);

@@ -355,6 +355,14 @@ impl Binder<'_> {
                 (&value.ty, &element),
                 (_, SqlType::Char(_)) | (SqlType::Char(_), SqlType::Varchar(_))
             );
+            // The elements get the blanks of a `char(n)`, which stays as it is. So its indexes serve.
+            if let SqlType::Char(length @ 1..) = value.ty
+                && is_padded
+                && matches!(operator, Operator::Eq | Operator::NotEq)
+            {
+                let list = self.padded_to(list, length)?;
+                return self.array_comparison(value, operator, list, all);
+            }
             let value = match (&value.ty, &element) {
                 (SqlType::Varchar(_), SqlType::Char(_)) => {
                     self.coerce(value, &SqlType::BPCHAR, false)?
