@@ -160,3 +160,16 @@ async fn an_old_plan_does_not_date_the_names_of_a_block() {
     keeper.ok("COMMIT").await;
     world.end().await;
 }
+
+/// The fields of an interval's type help to read a literal, but not a parameter.
+#[tokio::test]
+async fn literals_and_parameters_share_no_plan() {
+    let world = World::new().await;
+    let mut client = world.client(0).await;
+    let prepared = client.session.parse("", "SELECT $1::interval day", &[]);
+    prepared.await.expect("a statement");
+    for _ in 0..2 {
+        assert_eq!(client.ok("SELECT '3'::interval day").await, ["3 days"]);
+    }
+    world.end().await;
+}

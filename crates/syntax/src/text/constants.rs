@@ -168,7 +168,7 @@ fn words(sql: &str) -> Result<Vec<Word>> {
     Ok(words)
 }
 
-/// The mark of a lifted number's type is none.
+/// The mark of a lifted literal is none.
 fn has_space(sql: &str, before: Token, token: Token) -> bool {
     let between = &sql[before.end()..token.start()];
     let is_mark = before.kind == T::Parameter && super::normalise::MARKS.contains(&between);

@@ -23,7 +23,7 @@ pub enum Literal {
 /// Statement text with `$n` for each literal.
 #[derive(Debug, PartialEq)]
 pub struct Normalised {
-    /// Cache key: white space and comments folded, numbers marked with their type.
+    /// Cache key: white space and comments folded, literals marked with their kind.
     pub key: String,
     pub literals: Vec<Literal>,
     /// Of EXPLAIN: where its statement begins in the text, and in the key.
@@ -33,8 +33,10 @@ pub struct Normalised {
 /// More literals than this are not lifted: long multi-row INSERTs are parsed as they are.
 const MAX_LITERALS: usize = 256;
 
-/// What follows the parameter of a lifted int4, int8 and numeric.
-pub(super) const MARKS: [&str; 3] = ["/*i4*/", "/*i8*/", "/*n*/"];
+/// What follows the parameter of a lifted int4, int8, numeric and string. They also keep the key apart from the text of a client's
+/// statement with parameters, which are not read quite as literals are.
+pub(super) const MARKS: [&str; 4] = ["/*i4*/", "/*i8*/", "/*n*/", STRING_MARK];
+const STRING_MARK: &str = "/*s*/";
 
 /// `None` when nothing may be lifted from this text (or it holds several statements, or is broken).
 pub fn normalise(sql: &str) -> Result<Option<Normalised>> {
@@ -91,7 +93,7 @@ pub fn normalise(sql: &str) -> Result<Option<Normalised>> {
             TokenKind::String if liftable() => {
                 let text = literals::text_of(*token, sql)?.unwrap_or_default();
                 literals.push(Literal::Text(text.into_owned()));
-                push_parameter(&mut key, literals.len(), "");
+                push_parameter(&mut key, literals.len(), STRING_MARK);
             }
             _ => key.push_str(word),
         }
@@ -273,7 +275,7 @@ fn inside_type_modifier(tokens: &[Token], index: usize) -> bool {
 }
 
 fn number(word: &str) -> Option<(Datum, SqlType, &'static str)> {
-    let [int4, int8, numeric] = MARKS;
+    let [int4, int8, numeric, _] = MARKS;
     if let Ok(value) = word.parse::<i32>() {
         return Some((Datum::Int4(value), SqlType::Int4, int4));
     }
@@ -311,11 +313,11 @@ mod tests {
             ),
             (
                 "UPDATE t SET a = a + -3 WHERE id = 'x'",
-                "UPDATE t SET a = a + -$1/*i4*/ WHERE id = $2",
+                "UPDATE t SET a = a + -$1/*i4*/ WHERE id = $2/*s*/",
             ),
             (
                 "INSERT INTO t VALUES (1, 'it''s')",
-                "INSERT INTO t VALUES ($1/*i4*/, $2)",
+                "INSERT INTO t VALUES ($1/*i4*/, $2/*s*/)",
             ),
             (
                 "SELECT 1 FROM t ORDER BY 1, 2 LIMIT 3",
