@@ -7,7 +7,8 @@ use super::updatable::quoted;
 use crate::query::planner::Planner;
 use crate::query::records::expands;
 use sqlparser::ast::{self, AccessExpr, Expr, MergeAction, MergeInsertKind};
-use types::{Result, SqlType};
+use std::collections::BTreeSet;
+use types::{Error, Result, SqlType};
 
 /// The statement with a value for each field. `None`: it has no such star.
 pub(super) fn written_out(
@@ -64,6 +65,12 @@ pub(super) fn fields(
     let item = ast::SelectItem::UnnamedExpr(starred.clone());
     let query = select(vec![item], from, None)?;
     let columns = planner.query(&query, declared)?.columns;
+    // Each is written out by its name, which would find the first of them.
+    if BTreeSet::from_iter(columns.iter().map(|it| &it.name)).len() < columns.len() {
+        return Err(Error::unsupported(
+            "a star in this place for a row with several fields of one name",
+        ));
+    }
     Ok(Vec::from_iter(
         columns.iter().map(|it| field(starred.clone(), &it.name)),
     ))
