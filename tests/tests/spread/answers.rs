@@ -101,6 +101,10 @@ async fn nodes_filter_project_aggregate_and_pick() {
             "Spread",
             "SELECT current_setting(CASE WHEN flag THEN 'timezone' ELSE 'datestyle' END) FROM t",
         ),
+        (
+            "Spread",
+            "SELECT pg_input_is_valid(CASE WHEN flag THEN 't' ELSE note END, 'regclass') FROM t",
+        ),
         ("Spread", "SELECT string_agg(note, ',' ORDER BY id) FROM t"),
         (
             "Spread",

@@ -282,6 +282,7 @@ impl Registry {
 pub(crate) fn needs_gateway(name: &str) -> bool {
     static FUNCTIONS: LazyLock<Registry> = LazyLock::new(|| {
         let mut registry = Registry::default();
+        input::register(&mut registry);
         backends::register(&mut registry);
         session::register(&mut registry);
         blocking::register(&mut registry);
