@@ -56,7 +56,11 @@ fn from_shared(error: &DataFusionError) -> Error {
         },
         DataFusionError::ResourcesExhausted(detail) => out_of_memory(detail),
         DataFusionError::NotImplemented(what) => Error::unsupported(what),
-        DataFusionError::Plan(what) => Error::unsupported(format!("this kind of query ({what})")),
+        // The value of a parameter is not known to the binder.
+        DataFusionError::Plan(what) => match what.split_once(" must be >=") {
+            Some((clause @ ("LIMIT" | "OFFSET"), _)) => super::limit::negative_row_count(clause),
+            _ => Error::unsupported(format!("this kind of query ({what})")),
+        },
         DataFusionError::Execution(what) => from_execution_text(what),
         DataFusionError::IoError(error) => from_temporary_file(error),
         other => Error::internal(other.to_string()),

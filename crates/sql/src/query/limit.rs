@@ -176,7 +176,7 @@ pub(super) fn with_constant_counts(
     plan.transform_up_throughout(in_node).data()
 }
 
-fn negative_row_count(clause: &str) -> Error {
+pub(super) fn negative_row_count(clause: &str) -> Error {
     let state = match clause {
         "OFFSET" => SqlState::INVALID_ROW_COUNT_IN_OFFSET,
         _ => SqlState::INVALID_ROW_COUNT_IN_LIMIT,
