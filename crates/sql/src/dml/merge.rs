@@ -17,6 +17,7 @@ use super::join_search::{JoinSearch, second_time};
 use super::permission::Guard;
 use super::permission::target_item;
 use super::returning::select;
+use super::shared_parameters::{assigned_values, declare_by, repeated};
 use super::updatable::merged::{MERGED_ROW, MergedView, has_rules};
 use super::updatable::{BASE, base_columns, columns, named_relation, quoted};
 use super::writer::Writer;
@@ -119,6 +120,15 @@ fn event_of(clause: &ast::MergeClause) -> Option<Event> {
     }
 }
 
+/// The condition of a clause, and the values that it sets.
+fn expressions_of(clause: &ast::MergeClause) -> impl Iterator<Item = &Expr> {
+    let assignments = match &clause.action {
+        MergeAction::Update(update) => &update.assignments[..],
+        _ => &[],
+    };
+    clause.predicate.iter().chain(assigned_values(assignments))
+}
+
 pub(super) fn plan(
     planner: &Planner<'_>,
     merge: &ast::Merge,
@@ -162,14 +172,20 @@ pub(super) fn plan(
         Some(view) => view.item(&alias),
         None => target_item(planner.catalog, &table, &alias),
     };
+    let from = [shown, alone(&merge.source)];
+    let shared = repeated(merge, declared);
+    declare_by(planner, &from, [&*merge.on], &shared, declared);
+    let mut known = declared.clone();
+    let values = merge.clauses.iter().flat_map(expressions_of);
+    declare_by(planner, &from, values, &shared, &mut known);
     let mut join = Join {
         planner,
         table: &table,
         view: view.as_ref(),
-        from: [shown, alone(&merge.source)],
+        from,
         columns: Vec::new(),
         items: Vec::new(),
-        declared: declared.clone(),
+        declared: known,
     };
     let (from, identity) = join.relations(&target, merge, syntax::is_only(stored))?;
     let choice = join.choice(&merge.clauses)?;

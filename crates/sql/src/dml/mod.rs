@@ -44,6 +44,7 @@ mod row_locks;
 mod row_query;
 mod row_values;
 pub(crate) mod rules;
+mod shared_parameters;
 mod stars;
 mod successor;
 mod table_writer;

@@ -352,6 +352,29 @@ impl<'p> Binder<'p> {
         declared.is_none_or(Option::is_none).then_some(number)
     }
 
+    /// A string is read anew for each value that it is compared with, but the parameter that stands for it in a shared plan has one
+    /// type. After this error the statement is planned with its literals.
+    pub(super) fn require_one_reading<'t>(
+        &self,
+        value: &Typed,
+        others: impl IntoIterator<Item = &'t Typed>,
+    ) -> Result<()> {
+        let Expr::Placeholder(parameter) = &value.expr else {
+            return Ok(());
+        };
+        let number = parameter.id.trim_start_matches('$').parse::<usize>();
+        let declared = number.ok().and_then(|it| self.parameters.get(it - 1));
+        let mut types = others.into_iter().map(|it| it.ty.without_typmod());
+        let first = types.next();
+        if declared != Some(&Some(SqlType::Unknown)) || types.all(|it| Some(it) == first) {
+            return Ok(());
+        }
+        Err(Error::new(
+            SqlState::AMBIGUOUS_PARAMETER,
+            format!("inconsistent types deduced for parameter {}", parameter.id),
+        ))
+    }
+
     /// Gives a parameter that has been bound a type, as its client could have.
     pub(super) fn declare(&mut self, number: usize, sql_type: SqlType) {
         self.parameters[number - 1] = Some(sql_type);

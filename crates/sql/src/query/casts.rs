@@ -451,6 +451,12 @@ pub fn cast_datum(
         Datum::Text(text) if are_in_fields(to) => {
             Datum::parse_text(text, to, &format_with_names(context))
         }
+        // A string that goes to a column is read as a literal of its type, with the modifier.
+        Datum::Text(text)
+            if *from == SqlType::Unknown && !explicit && !to.uncollated().is_string() =>
+        {
+            Datum::parse_text(text, to, format)
+        }
         // Names in arrays, read or shown.
         Datum::Array(array) if from.is_array() && to.is_array() && has_names() => {
             let from = from.element_type().unwrap_or(SqlType::Unknown);

@@ -256,6 +256,22 @@ impl<'a> Planner<'a> {
         Ok((binder.permission.places, binder.permission.noted))
     }
 
+    /// The types of parameters as an expression over `from` leaves them. `None`: it has a fault.
+    pub(crate) fn parameters_after(
+        &self,
+        from: &[ast::TableWithJoins],
+        expr: &ast::Expr,
+        declared: &[Option<SqlType>],
+    ) -> Option<Vec<Option<SqlType>>> {
+        let mut binder = Binder::new(self, declared.to_vec());
+        binder.permission.noting = Noting::Targets;
+        let bound = binder.surrounded(|binder| {
+            let (_, scope) = binder.from(from, None)?;
+            binder.expr(expr, &Site::plain(&scope, "this expression"))
+        });
+        bound.ok().map(|_| binder.into_declared())
+    }
+
     /// The columns that a query uses of the relations that it names, each once and without system columns.
     pub(crate) fn columns_of_query(&self, query: &ast::Query) -> Result<Vec<ColumnId>> {
         let mut binder = Binder::new(self, Vec::new());

@@ -79,15 +79,22 @@ impl Binder<'_> {
         // Three rows are compared field by field; other values count as rows of one field.
         let rows = operands.map(|it| row_items(unnested(it)));
         let are_rows = rows.iter().all(Option::is_some);
-        let mut bind = |at: usize| match &rows[at] {
-            Some(items) if are_rows => self.row_values(items, site),
-            _ => self.expr(operands[at], site).map(|it| vec![it]),
+        let bind = |binder: &mut Self, at: usize| match &rows[at] {
+            Some(items) if are_rows => binder.row_values(items, site),
+            _ => binder.expr(operands[at], site).map(|it| vec![it]),
         };
-        let (value, low, high) = (bind(0)?, bind(1)?, bind(2)?);
+        let (mut value, mut low) = (bind(self, 0)?, bind(self, 1)?);
+        for (value, low) in value.iter_mut().zip(&mut low) {
+            self.type_by_low_bound(value, low, high)?;
+        }
+        let high = bind(self, 2)?;
         if value.len() != low.len() || value.len() != high.len() {
             return Err(Error::syntax(
                 "unequal number of entries in row expressions",
             ));
+        }
+        for ((value, low), high) in value.iter().zip(&low).zip(&high) {
+            self.require_one_reading(value, [low, high])?;
         }
         let width = value.len();
         let operands = Vec::from_iter(value.into_iter().chain(low).chain(high));
@@ -115,6 +122,30 @@ impl Binder<'_> {
         }
         let name = if negated { "not between" } else { "between" };
         self.repeating(name, operands, copied, &build)
+    }
+
+    /// The first comparison of a BETWEEN types its parameters before the second is looked at: `at BETWEEN $1 AND $1 + interval '1 day'`.
+    fn type_by_low_bound(
+        &mut self,
+        value: &mut Typed,
+        low: &mut Typed,
+        high: &ast::Expr,
+    ) -> Result<()> {
+        // Only while it has no type does a parameter mean a position.
+        if self.is_ctid(value) || self.is_ctid(low) {
+            return Ok(());
+        }
+        let numbers = [self.undeclared(value), self.undeclared(low)];
+        let may_name_low = !matches!(high, ast::Expr::Value(_));
+        if numbers[0].is_some() || numbers[1].is_some() && may_name_low {
+            self.compare(value.clone(), Operator::GtEq, low.clone())?;
+            for (operand, number) in [value, low].into_iter().zip(numbers) {
+                if let Some(number) = number {
+                    *operand = self.parameter(&format!("${number}"))?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// `low` and `high` pair each field of the value with that of a bound.
@@ -219,6 +250,7 @@ impl Binder<'_> {
         negated: bool,
     ) -> Result<Typed> {
         let (test, joint) = operators_of_in(negated);
+        self.require_one_reading(&value, &items)?;
         let operands = std::iter::once(value).chain(items).collect();
         let name = if negated { "not in" } else { "in" };
         self.repeating(name, operands, 1, &|binder, mut items| {

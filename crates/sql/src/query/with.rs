@@ -10,7 +10,7 @@ use super::scope::Scope;
 use super::set_operations::unequal_columns;
 use super::traversal::{Added, Term};
 use crate::functions::{ScalarFunction, Volatility};
-use crate::walk::WalkPlan;
+use crate::walk::{Walk, WalkPlan};
 use datafusion::common::Column;
 use datafusion::common::metadata::FieldMetadata;
 use datafusion::common::tree_node::TreeNodeRecursion;
@@ -268,15 +268,21 @@ impl Binder<'_> {
     }
 
     /// The plan with fields that all tell their SQL type, as both terms of a recursion must. All may be NULL: DataFusion fixes
-    /// that before it simplifies the terms, and refuses one that comes out otherwise.
+    /// that before it simplifies the terms, and refuses one that comes out otherwise. A parameter may be NULL only until it has its value.
     fn labelled(&mut self, plan: LogicalPlan, columns: &[OutputColumn]) -> Result<LogicalPlan> {
+        let is_parameter = |it: &Expr| Ok(matches!(it, Expr::Placeholder(_)));
+        let names_one = |it: &Expr| it.exists(is_parameter).unwrap_or(true);
+        let has_parameters = plan
+            .exists(|step| Ok(step.expressions().iter().any(names_one)))
+            .map_err(from_datafusion)?;
         let exprs: Vec<Expr> = columns
             .iter()
             .map(|c| {
                 let told = crate::arrow_bridge::field(&c.internal, &c.ty, true);
                 let column = Column::new_unqualified(&c.internal);
                 let field = plan.schema().qualified_field_from_column(&column);
-                let value = match field.is_ok_and(|(_, field)| field.is_nullable()) {
+                let is_nullable = field.is_ok_and(|(_, field)| field.is_nullable());
+                let value = match is_nullable && !has_parameters {
                     true => Expr::Column(column),
                     false => super::maybe_null::maybe_null(Expr::Column(column)),
                 };

@@ -4,9 +4,11 @@ use super::{Given, Insert, Source, conflict, xmax};
 use crate::catalog::descriptor::{Identity, Table};
 use crate::dml::PreparedSet;
 use crate::dml::prepared::{Prepared, assigned, remaining_cast, type_mismatch};
+use crate::dml::shared_parameters::{adopt_shared, item_value, untyped};
 use crate::dml::{
     DmlPlan, Work, adopt, defaulted, is_default, target_column, target_factor, target_table,
 };
+use crate::query::binder::unnested;
 use crate::query::casts::CastUdf;
 use crate::query::coerce::{CastContext, can_cast};
 use crate::query::names;
@@ -101,6 +103,7 @@ pub fn plan(
                 }
             }
             None => {
+                declare_by_sources(planner, query, declared);
                 declare_selected(query, &table, (&columns, explicit), declared);
                 let mut analyzed = planner.query(query, declared)?;
                 if crate::query::in_order::calls_volatile_routine(&analyzed.plan) {
@@ -202,6 +205,40 @@ pub(in crate::dml) fn values_of(query: &ast::Query) -> Option<Vec<&[ast::Expr]>>
     }
 }
 
+/// For a parameter that is a whole item of the select list, WITH, FROM and the other items have a say before its column.
+fn declare_by_sources(
+    planner: &Planner<'_>,
+    query: &ast::Query,
+    declared: &mut Vec<Option<SqlType>>,
+) {
+    let is_whole = |item: &ast::SelectItem| {
+        item_value(item).is_some_and(|it| match unnested(it) {
+            ast::Expr::Value(own) => matches!(own.value, ast::Value::Placeholder(_)),
+            _ => false,
+        })
+    };
+    let Some(select) = query.body.as_select() else {
+        return;
+    };
+    let whole = untyped(select.projection.iter().filter(|it| is_whole(it)), declared);
+    if whole.is_empty() {
+        return;
+    }
+    let mut sources = query.clone();
+    if let ast::SetExpr::Select(select) = sources.body.as_mut() {
+        select.selection = None;
+        for item in select.projection.iter_mut().filter(|it| is_whole(it)) {
+            *item = ast::SelectItem::UnnamedExpr(ast::Expr::value(ast::Value::Null));
+        }
+    }
+    let named = &untyped([&sources], declared) | &untyped(planner.surrounding.with, declared);
+    if !named.is_disjoint(&whole)
+        && let Ok(analyzed) = planner.query(&sources, declared)
+    {
+        adopt_shared(declared, &analyzed.used_types, &whole);
+    }
+}
+
 /// A parameter that is a whole item of the select list takes the type of the column that it goes to. `are_listed`: the
 /// statement names the columns, so that all get a value.
 fn declare_selected(
@@ -220,12 +257,7 @@ fn declare_selected(
     fn value<'s>(
         (item, position): (&'s ast::SelectItem, &usize),
     ) -> Option<(&'s ast::Expr, usize)> {
-        match item {
-            ast::SelectItem::UnnamedExpr(expr) | ast::SelectItem::ExprWithAlias { expr, .. } => {
-                Some((expr, *position))
-            }
-            _ => None,
-        }
+        Some((unnested(item_value(item)?), *position))
     }
     let items = &select.projection;
     let first: Vec<_> = items.iter().zip(columns).map_while(value).collect();
@@ -370,9 +402,9 @@ fn plan_query(
         casts.push(if analyzed.untyped.contains(&number) {
             // A quoted literal has no type of its own: it is read as the column's.
             Some(Arc::new(CastUdf::new(
-                SqlType::Text,
+                SqlType::Unknown,
                 column.sql_type.clone(),
-                !column.sql_type.uncollated().is_string(),
+                false,
             )))
         } else {
             assignment_cast(planner, &found.sql_type, column)?

@@ -11,6 +11,7 @@ pub(super) mod columns;
 mod defaults;
 mod flat;
 pub(super) mod merged;
+mod parameters;
 
 use super::DmlPlan;
 use super::images::{Images, relation_names};
@@ -62,13 +63,14 @@ pub(super) fn plan(
     };
     let planner = &planner.showing_xmin(crate::catalog::xmin::mentions_xmin(&view.query));
     let flat = Flat::of(planner, &view, event)?;
+    let known = parameters::with_shared(planner, statement, &view, &alias, declared);
     let through = Through {
         planner,
         view: &view,
         alias,
         flat: &flat,
         event,
-        declared,
+        declared: &known,
     };
     let mut statement = statement.clone();
     match &mut statement {
