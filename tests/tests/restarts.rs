@@ -52,6 +52,30 @@ fn a_newer_row_is_not_judged_or_filled_by_the_first_snapshot() {
 }
 
 #[test]
+fn the_action_of_a_rule_that_has_waited_keeps_to_the_rows_of_its_statement() {
+    let tables = format!(
+        "{VERSIONS}; INSERT INTO log SELECT id FROM d; CREATE VIEW shown AS TABLE log; \
+         CREATE RULE through AS ON DELETE TO shown DO INSTEAD DELETE FROM log WHERE id = old.id; \
+         CREATE RULE along AS ON DELETE TO d DO ALSO DELETE FROM"
+    );
+    let next = format!("{NEXT_VERSION}; INSERT INTO log VALUES (4)");
+    for (target, first, condition, left) in [
+        ("log", &next[..], "true", "4"),
+        ("log", &next, "ver <> cur()", "3 4"),
+        ("shown", &next, "ver <> cur()", "3 4"),
+        ("log", "UPDATE d SET ver = 0 WHERE id = 3", "ver = 0", "3"),
+    ] {
+        let (mut stage, _) = race(
+            &format!("{tables} {target} WHERE id = old.id"),
+            &format!("{first}; DELETE FROM log WHERE id = 1"),
+            &format!("DELETE FROM d WHERE {condition}"),
+        );
+        let kept = stage.ok(0, "SELECT id FROM d ORDER BY id").join(" ");
+        assert_eq!([kept, rows(&mut stage, "log")], [left; 2], "{condition}");
+    }
+}
+
+#[test]
 fn what_is_returned_for_a_newer_row_is_read_where_that_row_is() {
     for (statement, expected) in [
         (

@@ -115,7 +115,7 @@ impl JoinSearch<'_> {
         let undo = Undo::before(self.query, &ctx, writer.txn);
         let (mut first, mut surplus) = (None, None);
         for run in 0..=MAX_RESTARTS {
-            let found = self.find(writer, &ctx, runtime, params, first.as_ref());
+            let found = self.find(plan, writer, &ctx, runtime, params, first.as_ref());
             let (found, keys) = found.await?;
             drop(surplus.take());
             if self.lock(writer, &ctx, &found).await? {
@@ -152,6 +152,7 @@ impl JoinSearch<'_> {
     /// Also gives the keys of the rows. `first`: those of the first run, if no others may be newer than the statement.
     async fn find(
         &self,
+        plan: &DmlPlan,
         writer: &mut Writer<'_>,
         ctx: &StatementContext,
         runtime: &Runtime,
@@ -170,8 +171,8 @@ impl JoinSearch<'_> {
                 && !self.is_from_source.is_some_and(|it| it(&row))
                 && !first.contains(key)?
             {
-                let before = writer.ctx.view.get(key).await?;
-                if before != ctx.view.get(key).await? {
+                // An old row may have got a newer partner, which the other steps of a rule do not see.
+                if plan.is_step || writer.ctx.view.get(key).await? != ctx.view.get(key).await? {
                     continue;
                 }
             }

@@ -164,6 +164,8 @@ pub struct DmlPlan {
     keeps_images: bool,
     /// What runs beside it, or in its place.
     rules: Option<Box<rules::Rewritten>>,
+    /// It is one of several statements that rules have made. They must all act on the rows of one snapshot.
+    is_step: bool,
 }
 
 /// Analyses an INSERT, UPDATE or DELETE. `declared` are the parameter types that the client gave.
@@ -306,10 +308,15 @@ impl DmlPlan {
         Ok(result)
     }
 
+    /// Whether it shares its statement, and so the snapshot at which it finds its rows.
+    fn is_part(&self, ctx: &StatementContext) -> bool {
+        self.is_step || ctx.parts.is_some()
+    }
+
     /// Whether it may go on at a newer snapshot: no rule, other part or kept WITH query stays at the first one.
     fn reads_alone(&self, ctx: &StatementContext) -> bool {
         let parts = ctx.parts.as_ref();
-        self.rules.is_none() && parts.is_none_or(|it| it.can_move_on())
+        self.rules.is_none() && !self.is_step && parts.is_none_or(|it| it.can_move_on())
     }
 
     /// WITH CHECK OPTION, for the rows that it has written.
@@ -401,6 +408,7 @@ impl DmlPlan {
             pruned: None,
             keeps_images: false,
             rules: None,
+            is_step: false,
         };
         plan.pruned = partitions::Pruned::of(&plan);
         Ok(plan)

@@ -185,7 +185,7 @@ impl Change {
             .collect();
         paths.iter().for_each(|path| ctx.note_scan(path));
         let scan = ctx.timer();
-        if ctx.parts.is_none()
+        if !plan.is_part(ctx)
             && let [path] = &paths[..]
             && let Some(key) = path.near_primary_point(params, ctx)
         {
@@ -289,12 +289,12 @@ impl Change {
         };
         let mut cursor = path.open(params, ctx, None)?;
         // An earlier part of the statement may have raised the transaction's snapshot.
-        let at = match ctx.parts.is_some() && pass == 0 {
+        let at = match plan.is_part(ctx) && pass == 0 {
             true => ctx.view.at,
             false => writer.txn.read_timestamp()?,
         };
-        // What other parts have written is not seen.
-        let mut view = ctx.parts.as_ref().map(|_| ReadView { at, ..view.clone() });
+        // What other parts of a WITH have written is not seen. The view of a step has the writes of the earlier ones.
+        let mut view = plan.is_part(ctx).then(|| ReadView { at, ..view.clone() });
         loop {
             let mut reader = match &view {
                 Some(view) => Reader::View(view),

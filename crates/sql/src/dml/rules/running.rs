@@ -69,7 +69,11 @@ impl Rewritten {
         plan.tables.sort_unstable();
         plan.tables.dedup();
         plan.pruned = None;
+        let has_several = steps.len() > 1;
         plan.rules = Some(Box::new(Rewritten { steps, lock_keys }));
+        if has_several {
+            mark_steps(&mut plan);
+        }
         plan
     }
 
@@ -106,7 +110,12 @@ impl Rewritten {
                 ));
             }
             let (mut ctx, mut result) = (ctx.clone(), DmlResult::default());
-            for step in &self.steps {
+            for (at, step) in self.steps.iter().enumerate() {
+                if at > 0 {
+                    // A step sees what the earlier ones have written, and so do its stable calls.
+                    ctx.view.overlay = txn.overlay();
+                    Box::pin(ctx.compute_constants(params)).await;
+                }
                 let mut done = match &step.work {
                     Work::Original => Box::pin(plan.run(txn, &ctx, runtime, params)).await?,
                     Work::Change(action) => {
@@ -130,10 +139,19 @@ impl Rewritten {
                 if step.returns {
                     (result.rows, result.memory) = (done.rows, done.memory);
                 }
-                ctx.view.overlay = txn.overlay();
             }
             Ok(result)
         })
+    }
+}
+
+/// Sets [`DmlPlan::is_step`] of a plan, of its actions, and of theirs.
+fn mark_steps(plan: &mut DmlPlan) {
+    plan.is_step = true;
+    for step in plan.rules.iter_mut().flat_map(|it| &mut it.steps) {
+        if let Work::Change(action) = &mut step.work {
+            mark_steps(action);
+        }
     }
 }
 
