@@ -1,6 +1,6 @@
 //! Runs `slt/*.slt`, each on a fresh store in memory, through the session that the wire layer uses: once on one shard,
 //! once with the rows of every table, and each of its indexes, in a shard of their own, once with next to no memory for writes, once
-//! with parameters for literals, and once in DataFusion. The middle three take a share of the files ([`sim::share_of`]); `SLT=name` runs one file in all five.
+//! with parameters for literals, and once in DataFusion. The second and third take a share of the files ([`sim::share_of`]); `SLT=name` runs one file in all five.
 //! `SLT_LOCALE=en_US` gives the database that locale: then only answers in the order of texts, and plans of LIKE, should differ.
 
 use bytes::Bytes;
@@ -166,9 +166,9 @@ impl Layout {
         let name = file.file_name().unwrap_or_default().as_encoded_bytes();
         let lot = name.iter().map(|it| u64::from(*it)).sum::<u64>() + self as u64;
         match self {
-            Layout::OneShard | Layout::DataFusion => true,
+            Layout::OneShard | Layout::Lifted | Layout::DataFusion => true,
             Layout::Spilling if name.starts_with(b"large_") => true,
-            Layout::ManyShards | Layout::Spilling | Layout::Lifted => lot % 4 < sim::share_of(4),
+            Layout::ManyShards | Layout::Spilling => lot % 4 < sim::share_of(4),
         }
     }
 
