@@ -21,12 +21,8 @@ async fn a_region_reads_global_tables_by_itself_and_the_past_when_it_is_alone() 
     let join = rpc_of(&eu);
     let (us, asia) = (start("us", &join), start("asia", &join));
     let (writer, reader) = (eu.connect().await, us.connect().await);
-    until(
-        &writer,
-        "SELECT count(*) FROM phantom.replicas WHERE role = 'voter'",
-        3,
-    )
-    .await;
+    let voters = "SELECT count(*) FROM phantom.replicas WHERE role = 'voter'";
+    until(&writer, voters, 3).await;
     for statement in [
         "ALTER DATABASE phantom SET (phantom.regions = 'eu, us, asia', phantom.survive = 'region')",
         "CREATE TABLE rates (id int PRIMARY KEY, n int8) WITH (locality = 'global')",
@@ -53,6 +49,8 @@ async fn a_region_reads_global_tables_by_itself_and_the_past_when_it_is_alone() 
         }
     }
 
+    // The catalog and each table get a shard. One that is split off after its last read is not closed here.
+    until(&writer, voters, 9).await;
     // A region that is cut off cannot read what had its lease there. On a busy machine an election may have put one there.
     let away = "SELECT count(*) FROM phantom.shards WHERE lease_holder IS DISTINCT FROM 1";
     until(&writer, away, 0).await;

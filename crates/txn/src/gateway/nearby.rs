@@ -135,6 +135,18 @@ impl Shared {
         stores.find(|it| !far.contains(it) && silent.get(it).is_none_or(|until| *until < now))
     }
 
+    /// The store to ask what is closed. One that is believed to hold the lease is asked, too, and refuses if it does: while a
+    /// lease holder cannot be reached, that belief moves on to the other replicas (`Router::doubt`).
+    fn near_replica(&self, route: &Route<'_>) -> Option<StoreId> {
+        if route.shard.replica_on(self.store).is_some() {
+            return Some(self.store);
+        }
+        let is_near =
+            |store: &StoreId| self.geography.is_spread() && !self.geography.is_far(*store);
+        let believed = route.holder.filter(is_near);
+        believed.or_else(|| self.nearer_store(route))
+    }
+
     /// The store that may answer a read as of `at` in place of the lease holder.
     pub(super) fn near_reader(&self, route: &Route<'_>, at: Timestamp) -> Option<StoreId> {
         match self.answers_here(route, at) {
@@ -262,11 +274,9 @@ impl Shared {
             spans => spans,
         };
         let closed = |route: &Route<'_>| {
-            let has_own = route.shard.replica_on(self.store).is_some();
-            let own = (has_own && route.holder != Some(self.store)).then_some(self.store);
             let request = NearRequest::Closed { at_least };
             let ask = |server: &dyn ShardServer| server.near_timestamp(route.shard.id, request);
-            match own.or_else(|| self.nearer_store(route)) {
+            match self.near_replica(route) {
                 Some(store) => self.ask_near(store, ask).map(Result::ok),
                 None => MaybeReady::ready(None),
             }

@@ -6,7 +6,10 @@ use crate::kv::{
     Changes, CommitRequest, Committed, Key, LockMode, ScanPage, ScanRequest, Span, TxnId, Value,
     Visitor, WaitPolicy,
 };
-use crate::shard_server::{Answer, ConfirmRequest, Failure, Fate, Granted, LeaseId, ShardServer};
+use crate::near::NearRequest;
+use crate::shard_server::{
+    Answer, ConfirmRequest, Failure, Fate, Granted, LeaseId, Refusal, ShardServer,
+};
 use crate::{Acquire, Queue, Ticket, Waiting};
 use sharding::{ShardDescriptor, ShardId};
 use std::future::poll_fn;
@@ -98,6 +101,16 @@ impl ShardServer for FakeStore {
                 }
             }
             Ok(Timestamp(state.clocks[&me]))
+        })
+    }
+
+    /// Only a replica without the lease answers, and for it everything is closed.
+    fn near_timestamp(&self, shard: ShardId, request: NearRequest) -> Answer<Timestamp> {
+        self.answer("near_timestamp", move |state, me| {
+            match (request, state.held(me, shard)) {
+                (NearRequest::Closed { at_least }, Err(_)) => Ok(at_least),
+                _ => Err(Failure::Refused(Refusal::NotLeaseHolder { hint: None })),
+            }
         })
     }
 

@@ -201,3 +201,26 @@ fn reads_in_the_past_find_the_near_replica_that_was_made_later() {
         assert_eq!(nearer, Some(StoreId(2)));
     }
 }
+
+#[test]
+fn a_region_that_is_cut_off_reads_the_past_after_a_search_for_the_lease_holder() {
+    const PAST: Timestamp = Timestamp(1);
+    let catalog = ReadScope::Spans(&[]);
+    // Store 2 has the region's replica, and store 4 has none.
+    for gateway in [2, 4] {
+        let cluster = Cluster::new(3);
+        let client = Client::at(&cluster, gateway);
+        client.gateway.set_far_stores([1, 3].map(StoreId).into());
+        {
+            let mut state = cluster.state.lock();
+            state.down.extend([1, 3].map(StoreId));
+            state.hints = false;
+        }
+        let newest = client.wait(client.gateway.read_timestamp(catalog));
+        newest.expect_err("there is no lease holder");
+        let believed = client.gateway.router().route(b"a").holder;
+        assert_eq!(believed, Some(StoreId(2)));
+        let closed = client.wait(client.gateway.closed_timestamp(catalog, PAST));
+        assert_eq!(closed.expect("the near replica answers"), PAST);
+    }
+}
