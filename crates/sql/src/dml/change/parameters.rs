@@ -4,13 +4,13 @@
 //! and its values with subqueries last.
 
 use super::Statement;
+use crate::ddl::has_subquery;
 use crate::dml::returning::select;
 use crate::dml::shared_parameters::{adopt_shared, untyped};
 use crate::query::ChangeList;
 use crate::query::planner::Planner;
 use sqlparser::ast;
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 use types::SqlType;
 
 pub(super) fn declare_shared(
@@ -59,14 +59,4 @@ pub(super) fn declare_shared(
             }
         }
     }
-}
-
-fn has_subquery(value: &ast::Expr) -> bool {
-    let found = syntax::walk::expressions(value, |part| match part {
-        ast::Expr::Subquery(_) | ast::Expr::InSubquery { .. } | ast::Expr::Exists { .. } => {
-            ControlFlow::Break(())
-        }
-        _ => ControlFlow::Continue(()),
-    });
-    found.is_break()
 }
