@@ -56,7 +56,7 @@ impl Keys<'_> {
         }
         let other = |(named, item): &(Expr, Option<usize>)| named == value && *item != Some(index);
         // A constant is the same wherever it stands, and its column is not.
-        if self.sets && (matches!(value, Expr::Literal(..)) || self.named.iter().any(other)) {
+        if self.sets && (is_constant(value) || self.named.iter().any(other)) {
             let column = Column::new_unqualified(binder.qualifier("group#"));
             self.own.push((index, value.clone(), column.clone()));
             return Ok(Expr::Column(column));
@@ -97,11 +97,17 @@ fn by_itself(value: Expr, ty: &SqlType) -> Expr {
     FunctionUdf::new(Arc::new(function), vec![ty.clone()], ty).call(vec![value])
 }
 
-fn is_set(expr: &ast::Expr) -> bool {
-    matches!(
-        expr,
-        ast::Expr::Rollup(_) | ast::Expr::Cube(_) | ast::Expr::GroupingSets(_)
-    )
+fn is_constant(expr: &Expr) -> bool {
+    matches!(expr, Expr::Literal(..) | Expr::Placeholder(_))
+}
+
+fn sets_of(expr: &ast::Expr) -> Option<&[Vec<ast::Expr>]> {
+    match expr {
+        ast::Expr::Rollup(sets) | ast::Expr::Cube(sets) | ast::Expr::GroupingSets(sets) => {
+            Some(sets)
+        }
+        _ => None,
+    }
 }
 
 impl Binder<'_> {
@@ -114,12 +120,20 @@ impl Binder<'_> {
         plan: LogicalPlan,
     ) -> Result<(Groups, LogicalPlan)> {
         let sets = match group_by {
-            ast::GroupByExpr::Expressions(exprs, _) => exprs.iter().any(is_set),
-            ast::GroupByExpr::All(_) => false,
+            ast::GroupByExpr::Expressions(exprs, _) => exprs.iter().filter_map(sets_of).collect(),
+            ast::GroupByExpr::All(_) => Vec::new(),
         };
+        // A parameter gets its type as a key, and is the same as its item only if that has it too.
+        let members = sets.iter().copied().flatten().flatten();
+        let untyped = Vec::from_iter(members.filter_map(|it| self.untyped_parameter(unnested(it))));
+        for item in items.iter_mut() {
+            if (self.undeclared(&item.value)).is_some_and(|it| untyped.contains(&it)) {
+                item.value = self.settle(item.value.clone())?;
+            }
+        }
         let mut keys = Keys {
             items,
-            sets,
+            sets: !sets.is_empty(),
             named: Vec::new(),
             own: Vec::new(),
         };
@@ -238,6 +252,9 @@ impl Binder<'_> {
         check_sortable(&value.ty)?;
         let value = value.expr;
         let item = keys.items.iter().position(|item| item.value.expr == value);
+        if let Some(item) = item.filter(|_| keys.sets && is_constant(&value)) {
+            return keys.item(item, self);
+        }
         keys.named.push((value.clone(), item));
         Ok(value)
     }
@@ -272,6 +289,8 @@ impl Binder<'_> {
             })
             .collect();
         check_grouping_calls(&aggregates, &[&map[..], &stand_ins[..]].concat())?;
+        // Inside of an expression a parameter keeps its value, also in a set that does not group by it.
+        map.retain(|(key, _)| !matches!(key, Expr::Placeholder(_)));
         if groups.is_empty() && aggregates.is_empty() {
             // HAVING alone makes one group, which the plan needs something to know of.
             let one = Expr::Literal(ScalarValue::Int64(Some(1)), None);

@@ -199,6 +199,10 @@ impl Binder<'_> {
         {
             return self.in_list_one_by_one(value, items, negated);
         }
+        if self.reads_strings_by_item(&value, &items) {
+            let items = self.constants_as_one_type(&value, items)?;
+            return self.in_list_one_by_one(value, items, negated);
+        }
         let types = || std::iter::once(&value.ty).chain(items.iter().map(|i| &i.ty));
         let common = match common_type(types(), "IN") {
             // Only worth counts here, so numerics of several scales take the widest. A string or a parameter may have any.
@@ -230,6 +234,37 @@ impl Binder<'_> {
             negated,
         });
         Ok(Typed::new(expr, SqlType::Bool))
+    }
+
+    /// Whether the type of the whole list could be the wrong one for a string: PostgreSQL compares each item that reads a column by itself.
+    fn reads_strings_by_item(&self, value: &Typed, items: &[Typed]) -> bool {
+        let is_string = |it: &Typed| it.is_unknown() && self.undeclared(it).is_none();
+        let mut columns = items.iter().filter(|it| it.expr.any_column_refs());
+        match is_string(value) {
+            true => {
+                columns.next().is_some() && items.iter().any(|it| !it.ty.same_base(&items[0].ty))
+            }
+            false => {
+                !value.is_unknown()
+                    && items.iter().any(is_string)
+                    && columns.any(|it| !it.ty.same_base(&value.ty))
+            }
+        }
+    }
+
+    /// The items that read no column have one type with the value, if they are several and there is one.
+    fn constants_as_one_type(&mut self, value: &Typed, items: Vec<Typed>) -> Result<Vec<Typed>> {
+        let is_constant = |it: &Typed| !it.expr.any_column_refs();
+        let constants = || items.iter().filter(|it| is_constant(it)).map(|it| &it.ty);
+        let common = match common_type(std::iter::once(&value.ty).chain(constants()), "IN") {
+            Ok(common) if constants().count() > 1 => common.without_typmod(),
+            _ => return Ok(items),
+        };
+        let convert = |it: Typed| match is_constant(&it) {
+            true => self.coerce(it, &common, false),
+            false => Ok(it),
+        };
+        items.into_iter().map(convert).collect()
     }
 
     /// PostgreSQL gives the items that read no column the type of the list, if they are several. A single `text` is compared as one.

@@ -375,7 +375,7 @@ fn fields_of(relation: Relation) -> Fields {
 }
 
 /// Without the bounds that the binder derives for numerics.
-fn anonymous(fields: &Fields) -> CompositeType {
+pub(super) fn anonymous(fields: &Fields) -> CompositeType {
     let field = |(name, value): &(String, Typed)| match value.ty.without_array() {
         SqlType::Numeric(_) => (name.clone(), value.ty.without_typmod()),
         _ => (name.clone(), value.ty.clone()),

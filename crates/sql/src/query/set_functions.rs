@@ -132,7 +132,12 @@ impl Binder<'_> {
                     self.set_returning(&format!("{name} {column}"), arguments.clone(), site)?;
                 fields.push((column.to_string(), value));
             }
-            return self.anonymous_record(fields);
+            // Behind its last row a set is NULL. No row of these has only NULLs, but for those of the two that always give one.
+            let function = match name {
+                "pg_input_error_info" | "pg_identify_object" => "record of",
+                _ => "record or null",
+            };
+            return self.record(function, &super::records::anonymous(&fields), fields);
         }
         elements(self.set_array(name, arguments)?)
     }
