@@ -413,12 +413,19 @@ fn another_gateway_takes_a_build_over() {
     let world = lasting.block_on(World::new());
     let (mut client, mut other) = lasting.block_on(world.clients());
     lasting.block_on(client.ok(FILL));
+    // The second owner needs the search path of the session that has wanted the index.
+    lasting.block_on(other.ok(
+        "CREATE SCHEMA app; SET search_path = public, app; ALTER ROLE phantom SET search_path = public, app;
+         CREATE FUNCTION app.helper(n int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN n; END';
+         CREATE FUNCTION same(n int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN helper(n); END'",
+    ));
     let coordinator = world.gateways[0].coordinator.clone();
     doomed.block_on(async {
         let options = InstanceOptions::default();
         let instance = Instance::open(coordinator, node::testing::real_env(), options);
         let gateway = instance.await.expect("a gateway");
-        build_and_hold(&gateway, &mut other, "CREATE UNIQUE INDEX t_a ON t (a, id)").await;
+        let build = "CREATE UNIQUE INDEX t_a ON t (same(a), id)";
+        build_and_hold(&gateway, &mut other, build).await;
     });
     doomed.shutdown_timeout(DEADLINE);
     let began = Instant::now();

@@ -114,6 +114,7 @@ impl Entry {
             beats: 0,
             canceled: false,
             begun_micros: self.begun_micros,
+            settings: Default::default(),
             end: None,
         };
         jobs::write(txn, &job)?;

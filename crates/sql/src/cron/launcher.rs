@@ -53,6 +53,7 @@ pub(crate) async fn want_all(instance: &Instance, known: &[Job]) -> Result<()> {
             beats: 0,
             canceled: false,
             begun_micros: now,
+            settings: Default::default(),
             end: None,
         };
         jobs::write(&mut txn, &job)?;

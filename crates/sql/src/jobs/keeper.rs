@@ -6,7 +6,6 @@ use crate::cancel::CancelToken;
 use crate::catalog::descriptor::ObjectId;
 use crate::catalog::store;
 use crate::instance::Instance;
-use crate::session::settings::LentSettings;
 use crate::session::worker;
 use futures::FutureExt;
 use futures::future::select;
@@ -139,17 +138,12 @@ impl Instance {
 
     /// Works on a job that this instance owns, until it has ended or another instance has it.
     pub(crate) fn run_job(self: &Arc<Self>, job: Job) {
-        self.run_job_with(job, LentSettings::default());
-    }
-
-    /// The same with the settings of the session that wants it. The job's row does not keep them for another owner.
-    pub(crate) fn run_job_with(self: &Arc<Self>, job: Job, settings: LentSettings) {
         let (id, token) = (job.id, job.token);
         self.jobs.owned.lock().insert(id, token);
         let weak = Arc::downgrade(self);
         let task = async move {
             let canceled = CancelToken::default();
-            let work = pin!(worker::work(&weak, job, &settings, &canceled));
+            let work = pin!(worker::work(&weak, job, &canceled));
             let beats = pin!(beat(&weak, id, token, &canceled));
             // The work of an owner that is none any more is dropped.
             select(work, beats).await;

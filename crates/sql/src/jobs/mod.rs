@@ -43,6 +43,7 @@ pub use views::{rows_of, tables};
 
 use crate::catalog::descriptor::ObjectId;
 use crate::catalog::store;
+use crate::session::settings::LentSettings;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use txn::kv::{LockMode, ReadScope, Shards, WaitPolicy};
@@ -69,6 +70,9 @@ pub struct Job {
     pub canceled: bool,
     /// Unix microseconds.
     pub begun_micros: i64,
+    /// Of the session that waits for it.
+    #[serde(default)]
+    pub settings: LentSettings,
     pub end: Option<End>,
 }
 

@@ -56,6 +56,7 @@ impl Instance {
                 beats: 0,
                 canceled: false,
                 begun_micros: self.env.clock.wall_micros(),
+                settings: Default::default(),
                 end: None,
             };
             write(&mut txn, &job)?;

@@ -107,12 +107,15 @@ impl Session {
 
     /// Commits a definition that has left work to jobs, and waits until that is done.
     async fn finish_jobs(&mut self) -> Result<()> {
-        let jobs = std::mem::take(&mut self.jobs);
+        let mut jobs = std::mem::take(&mut self.jobs);
+        for job in &mut jobs {
+            job.settings = self.shared.settings.lock().of_expressions();
+            crate::jobs::write(&mut self.active_mut()?.txn, job)?;
+        }
         self.commit_active().await?;
-        let settings = self.shared.settings.lock().of_expressions();
         for job in jobs {
             let id = job.id;
-            self.instance.run_job_with(job, settings.clone());
+            self.instance.run_job(job);
             self.instance.job_end(id, &self.shared.cancel).await?;
         }
         Ok(())

@@ -297,6 +297,7 @@ impl Session {
                 beats: 0,
                 canceled: false,
                 begun_micros: self.instance.env.clock.wall_micros(),
+                settings: Default::default(),
                 end: None,
             };
             subscription.job = Some(job.id);

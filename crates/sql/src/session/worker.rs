@@ -1,6 +1,6 @@
 //! What an instance does for a job that it owns: one step after the other, each a transaction of a session that no client has.
 
-use super::settings::{LentSettings, Settings};
+use super::settings::Settings;
 use super::shared::SessionShared;
 use super::transaction::BlockState;
 use super::{Identity, Session};
@@ -28,12 +28,7 @@ const MAX_REST: Duration = Duration::from_secs(1);
 const DELETION_REST: Duration = Duration::from_millis(50);
 
 /// Does a job until it has ended, the instance is gone, or another one has the job.
-pub(crate) async fn work(
-    weak: &Weak<Instance>,
-    mut job: Job,
-    settings: &LentSettings,
-    canceled: &CancelToken,
-) {
+pub(crate) async fn work(weak: &Weak<Instance>, mut job: Job, canceled: &CancelToken) {
     if job.work == Work::Backup {
         return Box::pin(crate::backup::worker::work(weak, job, canceled)).await;
     }
@@ -48,6 +43,8 @@ pub(crate) async fn work(
     if let Work::Cron(position) = job.work {
         return Box::pin(crate::cron::launcher::work(weak, job, position)).await;
     }
+    // The job may be read again, from a row that has only some of them.
+    let settings = job.settings.clone();
     let mut failure: Option<Error> = None;
     let (mut rest, mut retries) = (FIRST_REST, 0);
     loop {
@@ -59,7 +56,7 @@ pub(crate) async fn work(
         }
         let clock = Arc::clone(&instance.env.clock);
         let mut session = Session::of_job(&instance, job.database);
-        session.shared.with_settings(|own| own.adopt(settings));
+        session.shared.with_settings(|own| own.adopt(&settings));
         let began_nanos = clock.monotonic_nanos();
         let done = {
             let step = pin!(jobs::contained(session.step(

@@ -220,6 +220,7 @@ async fn new_job(d: &DdlContext<'_>, command: String, work: Work, token: u64) ->
         beats: 0,
         canceled: false,
         begun_micros: d.statement.env.clock.wall_micros(),
+        settings: Default::default(),
         end: None,
     })
 }

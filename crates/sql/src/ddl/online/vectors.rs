@@ -187,6 +187,7 @@ impl Instance {
             beats: 0,
             canceled: false,
             begun_micros: self.env.clock.wall_micros(),
+            settings: Default::default(),
             end: None,
         };
         let mut txn = self.coordinator.begin(Isolation::ReadCommitted, false);
