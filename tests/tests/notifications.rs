@@ -38,3 +38,20 @@ async fn a_call_whose_value_is_not_read_notifies() {
     drop(client);
     world.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_was_committed_before_unlisten_is_heard() {
+    let world = World::new().await;
+    let (mut listener, mut sender) = world.clients().await;
+    sender.ok("CREATE TABLE t (id int)").await;
+    for unlisten in ["UNLISTEN c", "UNLISTEN *"] {
+        listener.ok("LISTEN c").await;
+        sender.ok("INSERT INTO t VALUES (1); NOTIFY c").await;
+        listener.ok(unlisten).await;
+        sender.ok("INSERT INTO t VALUES (2); NOTIFY c").await;
+        let heard = listener.session.inbox().expect("it has listened").take();
+        assert_eq!(heard.len(), 1, "{unlisten}");
+    }
+    drop((listener, sender));
+    world.end().await;
+}

@@ -50,7 +50,7 @@ impl Inbox {
         state.wake();
     }
 
-    pub(super) fn forget(&self, channel: &str) {
+    pub(crate) fn forget(&self, channel: &str) {
         let mut state = self.0.lock();
         state
             .waiting

@@ -114,7 +114,6 @@ impl Hub {
                 listeners.remove(channel);
             }
         }
-        inbox.forget(&channel.1);
         if listeners.is_empty() {
             self.wake();
         }

@@ -62,6 +62,13 @@ impl Session {
         if ready.is_ok() && !emitted.is_empty() {
             ready = self.write_messages(&emitted).await;
         }
+        // A client that was idle is owed what others had committed by then, also if this node has not read it yet.
+        let is_owed = self.is_implicit()
+            && batch.notifications.is_empty()
+            && before.iter().any(|channel| !after.contains(channel));
+        if is_owed {
+            self.instance.hub.catch_up().await;
+        }
         let result = match ready {
             Ok(()) if batch.notifications.is_empty() => self.commit_writes().await,
             Ok(()) => self.commit_batch(&batch).await,
@@ -70,19 +77,33 @@ impl Session {
         if result.is_err() {
             self.abort();
         }
-        self.keep_channels(if result.is_ok() { &after } else { &before });
+        match &result {
+            Ok(()) if is_owed => drop(self.unsubscribe_others(&after)),
+            Ok(()) => self.keep_channels(&after),
+            Err(_) => self.keep_channels(&before),
+        }
         result
     }
 
-    /// Stops listening to all others.
+    /// Stops listening to all others, and forgets what has come by them.
     pub(super) fn keep_channels(&self, kept: &[Arc<str>]) {
-        let Some(inbox) = &self.inbox else { return };
-        let mut channels = self.shared.channels.lock();
-        for channel in channels.extract_if(.., |channel| !kept.contains(channel)) {
-            self.instance
-                .hub
-                .unsubscribe(inbox, &(self.database_oid, channel));
+        for channel in self.unsubscribe_others(kept) {
+            self.inbox.iter().for_each(|inbox| inbox.forget(&channel));
         }
+    }
+
+    /// Returns those others.
+    fn unsubscribe_others(&self, kept: &[Arc<str>]) -> Vec<Arc<str>> {
+        let Some(inbox) = &self.inbox else {
+            return Vec::new();
+        };
+        let mut channels = self.shared.channels.lock();
+        let others = Vec::from_iter(channels.extract_if(.., |channel| !kept.contains(channel)));
+        for channel in &others {
+            let channel = (self.database_oid, Arc::clone(channel));
+            self.instance.hub.unsubscribe(inbox, &channel);
+        }
+        others
     }
 
     async fn listen(&mut self, names: Vec<Arc<str>>) -> Result<()> {

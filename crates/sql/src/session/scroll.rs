@@ -284,9 +284,11 @@ impl Cursor {
     }
 
     fn current(&mut self) -> Result<Vec<Row>> {
-        let position = self.position;
-        let passed = self.must_scroll()?;
-        let row = position.checked_sub(1).and_then(|at| passed.get(at));
+        // libpqxx asks so for the columns of each new cursor.
+        if !(1..=self.came).contains(&self.position) {
+            return Ok(Vec::new());
+        }
+        let row = self.must_scroll()?.get(self.position - 1);
         Ok(row.cloned().into_iter().collect())
     }
 
@@ -301,7 +303,9 @@ impl Cursor {
             }
             return self.forward(1, reading).await;
         }
-        self.must_scroll()?;
+        if self.position > 0 {
+            self.must_scroll()?;
+        }
         self.position = target;
         self.current()
     }
