@@ -374,18 +374,22 @@ impl NamedType {
     }
 }
 
+/// The sequences that a definition's text names in `nextval`, `currval` or `setval`. They stand there as their object ids.
+pub fn sequences_in(text: &str) -> Vec<ObjectId> {
+    if !text.contains('(') {
+        return Vec::new();
+    }
+    let text = text.to_ascii_lowercase();
+    let calls = ["nextval('", "currval('", "setval('"]
+        .into_iter()
+        .flat_map(|call| text.split(call).skip(1));
+    let ids = calls.filter_map(|call| call.split_once("'::regclass"));
+    ids.filter_map(|(id, _)| id.parse().ok()).collect()
+}
+
 impl Column {
-    /// The sequences that the default names in `nextval`, `currval` or `setval`. They stand there as their object ids.
     pub fn default_sequences(&self) -> Vec<ObjectId> {
-        let Some(default) = self.default.as_deref().filter(|it| it.contains('(')) else {
-            return Vec::new();
-        };
-        let default = default.to_ascii_lowercase();
-        let calls = ["nextval('", "currval('", "setval('"]
-            .into_iter()
-            .flat_map(|call| default.split(call).skip(1));
-        let ids = calls.filter_map(|call| call.split_once("'::regclass"));
-        ids.filter_map(|(id, _)| id.parse().ok()).collect()
+        self.default.as_deref().map_or_else(Vec::new, sequences_in)
     }
 
     /// A nullable column with no default.

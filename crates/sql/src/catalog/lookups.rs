@@ -5,7 +5,7 @@
 //! Objects are found in the order of their ids, as a scan would find them.
 
 use super::Catalog;
-use super::descriptor::{ObjectId, Sequence, Table, View};
+use super::descriptor::{ObjectId, Sequence, Table, View, sequences_in};
 use super::reads::{Read, note};
 use super::row_types::{DERIVED_ID_STEP, relation_of_rows};
 use crate::query::type_names::kept_id;
@@ -39,6 +39,8 @@ pub(super) enum Key {
     Over(ObjectId),
     /// A stored query, by a relation whose rows, or arrays of them, are one of its columns.
     RowsOf(ObjectId),
+    /// Any object, by a relation whose row type an expression, a rule or a body of its own names; a domain, by a sequence.
+    NamedBy(ObjectId),
     /// A table or view that has rules, by its database.
     Rules(ObjectId),
     /// A table that has policies, by its database.
@@ -101,6 +103,39 @@ impl Catalog {
         self.look_up(Key::RowsOf(relation)).next().is_some()
     }
 
+    /// Whether a definition other than the query of a view names this relation's row type, or a domain takes values from this sequence.
+    pub fn is_named_in_texts(&self, relation: ObjectId) -> bool {
+        self.look_up(Key::NamedBy(relation)).next().is_some()
+    }
+
+    /// All that an object has in SQL, but for the query of a view.
+    fn texts_of(&self, oid: ObjectId) -> Vec<&String> {
+        let (mut texts, mut reactions) = (Vec::new(), None);
+        if let Some(table) = self.table(oid) {
+            texts.extend(table.expressions().into_iter().map(|(text, _)| text));
+            let policies = table.row_security.policies.iter();
+            texts.extend(policies.flat_map(|it| it.using.iter().chain(&it.check)));
+            reactions = Some((&table.triggers, &table.rules));
+        } else if let Some(view) = self.view(oid) {
+            texts.extend(view.defaults.values());
+            reactions = Some((&view.triggers, &view.rules));
+        } else if let Some(domain) = self.named_type(oid).and_then(|it| it.domain.as_ref()) {
+            texts.extend(
+                domain
+                    .checks
+                    .iter()
+                    .map(|it| &it.expression)
+                    .chain(&domain.default),
+            );
+        }
+        texts.extend(self.routine(oid).into_iter().flat_map(|it| it.texts()));
+        if let Some((triggers, rules)) = reactions {
+            texts.extend(triggers.iter().flat_map(|it| &it.when));
+            texts.extend(rules.iter().flat_map(|it| it.when.iter().chain(&it.body)));
+        }
+        texts
+    }
+
     pub(super) fn look_up(&self, key: Key) -> impl Iterator<Item = ObjectId> {
         note(|| Read::Listed(key));
         (self.lookups.0.range((key, 0)..=(key, ObjectId::MAX))).map(|it| it.1)
@@ -133,10 +168,22 @@ impl Catalog {
         keys.extend(self.routine(oid).map(|it| Key::name(it.schema, &it.name)));
         let owner = self.sequence(oid).and_then(|it| it.owned_by);
         keys.extend(owner.map(|(table, _)| Key::OwnedBy(table)));
+        let named =
+            (self.texts_of(oid).into_iter()).flat_map(|it| it.split('"').filter_map(kept_id));
+        keys.extend(named.filter_map(|it| it.checked_sub(DERIVED_ID_STEP).map(Key::NamedBy)));
+        let default = self
+            .named_type(oid)
+            .and_then(|it| it.domain.as_ref()?.default.as_ref());
+        keys.extend(
+            default
+                .into_iter()
+                .flat_map(|it| sequences_in(it))
+                .map(Key::NamedBy),
+        );
         if let Some(view) = self.stored_query(oid) {
             let named = view.query.split('"').filter_map(kept_id);
             keys.extend(named.map(|it| Key::Over(it % DERIVED_ID_STEP)));
-            keys.extend(view.depends_on.iter().copied().map(Key::Over));
+            keys.extend(view.known_objects().into_iter().map(Key::Over));
             let held = view.columns.iter().filter_map(|it| relation_of_rows(&it.1));
             keys.extend(held.map(Key::RowsOf));
             if !view.rules.is_empty() {

@@ -72,13 +72,16 @@ pub trait Analyser: Send + Sync {
     /// The result columns of a query.
     fn query(&self, catalog: &Arc<Catalog>, query: &ast::Query) -> Result<Vec<ResultColumn>>;
 
-    /// The columns that a query uses of the relations that it names, each once.
+    /// The columns that a query uses of the relations that it names, each once; and the rows that it opens.
     fn columns_of_query(
         &self,
         _catalog: &Arc<Catalog>,
         _query: &ast::Query,
-    ) -> Result<Vec<crate::query::permission::ColumnId>> {
-        Ok(Vec::new())
+    ) -> Result<(
+        Vec<crate::query::permission::ColumnId>,
+        crate::query::later::OpenedRows,
+    )> {
+        Ok(Default::default())
     }
 
     /// The columns of all relations that a policy's condition uses. `is_stored`: it is from the catalog.

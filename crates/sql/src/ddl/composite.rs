@@ -11,6 +11,7 @@ use super::names::{ident, no_column};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{Column, Descriptor, IndexKey, NamedType, ObjectId, Table};
 use crate::catalog::row_types::of_columns;
+use crate::query::type_names::mentions;
 use sqlparser::ast::{ColumnDef, ObjectName};
 use std::sync::Arc;
 use syntax::AttributeChange;
@@ -157,12 +158,12 @@ pub(super) async fn alter(
         Box::pin(super::typed_table::follow(d, &named, change, *cascade)).await?;
     }
     named.sql_type = type_of(&named, named.sql_type.array_oid());
-    let (before, name) = (Arc::clone(d.catalog), named.name.clone());
+    let (before, name, oid) = (Arc::clone(d.catalog), named.name.clone(), named.oid);
     d.put(Descriptor::Type(named))?;
     for other in d.catalog.named_types(d.database) {
         check_size(d.catalog, other)?;
     }
-    match broken_definition(d, &before, &columns)? {
+    match broken_definition(d, &before, oid, &columns)? {
         Some(what) => Err(in_use(&name, &what)),
         None => Ok("ALTER TYPE"),
     }
@@ -235,10 +236,11 @@ pub(super) fn has_fields_by_position(table: &Table, at: usize, oid: ObjectId) ->
         })
 }
 
-/// A view, a domain, or one of these columns' tables, whose definition does not mean what it meant `before`.
+/// A view, a domain, or a table that names the type or has one of these columns, whose definition does not mean what it meant `before`.
 pub(super) fn broken_definition(
     d: &DdlContext<'_>,
     before: &Arc<Catalog>,
+    changed: ObjectId,
     columns: &[(Arc<Table>, usize)],
 ) -> Result<Option<String>> {
     for view in before.views(d.database) {
@@ -274,12 +276,11 @@ pub(super) fn broken_definition(
             return Ok(Some(format!("domain \"{}\"", named.name)));
         }
     }
-    for (table, _) in columns {
-        let Some(table) = d.catalog.table(table.oid) else {
-            continue;
-        };
+    for table in d.catalog.tables(d.database) {
+        let is_holder = columns.iter().any(|(it, _)| it.oid == table.oid);
         let mut holds = true;
-        for (text, target) in table.expressions() {
+        let expressions = table.expressions().into_iter();
+        for (text, target) in expressions.filter(|(text, _)| is_holder || mentions(text, changed)) {
             holds &= d
                 .analyser
                 .expression(

@@ -130,7 +130,7 @@ impl OfTypes {
         self.add_users(d, named.oid, Some(named), &depended, plan)
     }
 
-    /// The same for a type, a routine or a lesser object, which the texts of definitions name alike.
+    /// The same for a type, a routine, a sequence or a lesser object, which the texts of definitions name alike.
     pub(super) fn add_users(
         &mut self,
         d: &DdlContext<'_>,
@@ -154,7 +154,9 @@ impl OfTypes {
                 || named.is_some_and(|named| column.is_of(named))
         };
         let with_cast = super::routine::kept_calls::texts_with_cast(d, oid)?;
-        let uses = |text: &str| mentions(text, oid) || with_cast.contains(text);
+        let uses = |text: &str| {
+            mentions(text, oid) || with_cast.contains(text) || sequences_in(text).contains(&oid)
+        };
         let listed = named.map(NamedType::type_oids);
         plan.add_routines(d, depended, |it| {
             it.types()
@@ -255,6 +257,15 @@ impl OfTypes {
             if (direct || views.contains(&view.oid)) && plan.views.insert(view.oid) {
                 found(plan, format!("view {}", view.name));
                 plan.depend_on_relation(d, view.oid, &format!("view {}", view.name));
+            }
+        }
+        for (relation, name, it) in d.catalog.triggers(database) {
+            let goes = plan.tables.contains(&relation) || plan.views.contains(&relation);
+            let is_known = self.triggers.contains(&(relation, it.oid));
+            let needs = it.function == oid || it.when.as_deref().is_some_and(uses);
+            if needs && !goes && !is_known {
+                found(plan, format!("trigger {} on table {name}", it.name));
+                self.triggers.push((relation, it.oid));
             }
         }
         plan.add_defaults_of_views(d, depended, |it| it.default.as_deref().is_some_and(uses));

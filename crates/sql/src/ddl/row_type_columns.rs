@@ -7,7 +7,7 @@
 use super::DdlContext;
 use super::composite::{broken_definition, has_fields_by_position};
 use crate::catalog::Catalog;
-use crate::catalog::descriptor::{Column, NamedType, Table};
+use crate::catalog::descriptor::{Column, NamedType, ObjectId, Table};
 use crate::catalog::row_types::{relations_within, row_type_oid};
 use std::sync::Arc;
 use types::{Error, Result, SqlState, SqlType};
@@ -73,7 +73,9 @@ pub(super) fn check(catalog: &Catalog, table: &Table) -> Result<()> {
 pub(crate) fn check_fields(d: &DdlContext<'_>) -> Result<()> {
     let before = &d.statement.catalog;
     let changed = d.changed_since(before);
-    for oid in changed.iter().filter(|it| before.may_be_column_type(**it)) {
+    let is_used =
+        |it: &&ObjectId| before.may_be_column_type(**it) || before.is_named_in_texts(**it);
+    for oid in changed.iter().filter(is_used) {
         let Some((old, new)) = before.table(*oid).zip(d.catalog.table(*oid)) else {
             continue;
         };
@@ -83,7 +85,7 @@ pub(crate) fn check_fields(d: &DdlContext<'_>) -> Result<()> {
         };
         let holders = d.catalog.columns_of_rows(new);
         let holders = Vec::from_iter(holders.map(|(holder, at)| (Arc::clone(holder), at)));
-        let Some(what) = broken_definition(d, before, &holders)? else {
+        let Some(what) = broken_definition(d, before, row_type_oid(*oid), &holders)? else {
             continue;
         };
         let table = &old.name;

@@ -10,6 +10,7 @@ use super::names::{ident, object_name, quote_ident};
 use crate::catalog::Relation;
 use crate::catalog::descriptor::*;
 use crate::catalog::store::{self, NameKind};
+use crate::query::later::OpenedRows;
 use sqlparser::ast::{
     self, Ident, ObjectName, ObjectNamePart, Query, SelectItem, SelectItemQualifiedWildcardKind,
     VisitMut, VisitorMut,
@@ -24,9 +25,12 @@ pub(super) async fn create_view(
     create: &ast::CreateView,
 ) -> Result<&'static str> {
     let (schema, name) = object_name(d, &create.name)?;
-    let (query, depends_on) = bind_relations(d, &*create.query)?;
+    let (mut query, depends_on) = bind_relations(d, &*create.query)?;
     let found = d.analyser.query(d.catalog, &query)?;
-    let used_columns = d.analyser.columns_of_query(d.catalog, &query)?;
+    let (used_columns, opened) = d.analyser.columns_of_query(d.catalog, &query)?;
+    if !opened.calls.is_empty() {
+        visited(d, &mut query, &opened, false)?;
+    }
     let mut query = super::time_literals::fixed(d, &query, |it| d.analyser.query(d.catalog, it));
     crate::cancel::check()?;
     let mut read = depends_on.iter().filter_map(|oid| d.catalog.relation(*oid));
@@ -81,12 +85,18 @@ pub(super) async fn create_view(
     }
     let names: Vec<String> = columns.iter().map(|(name, _)| name.clone()).collect();
     super::view_text::name_columns(&mut query, &own_names, &names)?;
-    let columns_of = |oid: &ObjectId| match d.catalog.table(*oid) {
-        Some(table) => Some((*oid, table.columns.len())),
-        None => Some((*oid, d.catalog.view(*oid)?.columns.len())),
+    let mut known = opened.types;
+    known.extend(&depends_on);
+    let columns_of = |oid: &ObjectId| {
+        let count = match (d.catalog.table(*oid), d.catalog.view(*oid)) {
+            (Some(table), _) => table.columns.len(),
+            (_, Some(view)) => view.columns.len(),
+            _ => d.catalog.named_type(*oid)?.attributes.len(),
+        };
+        Some((*oid, count))
     };
-    let known_columns = depends_on.iter().filter_map(columns_of).collect();
-    for oid in &depends_on {
+    let known_columns = known.iter().filter_map(columns_of).collect();
+    for oid in &known {
         if d.catalog.table(*oid).is_some() {
             d.hold_table(*oid).await?;
         }
@@ -257,6 +267,8 @@ struct Binder<'a, 'b> {
     /// The next relation is that which a statement changes, which nothing hides.
     is_at_target: bool,
     found: BTreeSet<ObjectId>,
+    /// Tells the columns of functions, once the query has been analysed.
+    opened: &'a OpenedRows,
     /// The query is run once, or is in a routine's body.
     may_change_rows: bool,
 }
@@ -390,7 +402,7 @@ impl Binder<'_, '_> {
             } => {
                 let columns = match args {
                     None => self.columns(name),
-                    Some(_) => None,
+                    Some(_) => self.columns_of_call(factor),
                 };
                 let last = match name.0.last() {
                     Some(ObjectNamePart::Identifier(last)) => Some(last.clone()),
@@ -399,6 +411,9 @@ impl Binder<'_, '_> {
                 (last, alias, columns)
             }
             ast::TableFactor::Derived { alias, .. } => (None, alias, None),
+            ast::TableFactor::Function { alias, .. } | ast::TableFactor::UNNEST { alias, .. } => {
+                (None, alias, Some(self.columns_of_call(factor)?))
+            }
             _ => return None,
         };
         let Some(alias) = alias else {
@@ -418,6 +433,14 @@ impl Binder<'_, '_> {
             name: alias.name.clone(),
             columns,
         })
+    }
+
+    /// Those of a function that gives rows of a named type, if their names tell them apart.
+    fn columns_of_call(&self, factor: &ast::TableFactor) -> Option<Vec<Ident>> {
+        let calls = Some(&self.opened.calls).filter(|it| !it.is_empty())?;
+        let names = &calls.get(&factor.to_string())?.as_ref()?.columns;
+        let are_distinct = BTreeSet::from_iter(names).len() == names.len();
+        are_distinct.then(|| names.iter().map(|it| quoted_ident(it)).collect())
     }
 
     /// The columns of a table or view; those of other relations never change.
@@ -519,16 +542,28 @@ pub(super) fn bound<T: VisitMut + Clone>(
         let schema = d.catalog.schema(d.resolve(None, name)?.schema())?;
         Some(schema.name.clone())
     });
+    let found = visited(d, &mut bound, &OpenedRows::default(), may_change_rows)?;
+    Ok((bound, found))
+}
+
+/// Returns the relations that it names.
+fn visited<T: VisitMut>(
+    d: &DdlContext<'_>,
+    query: &mut T,
+    opened: &OpenedRows,
+    may_change_rows: bool,
+) -> Result<Vec<ObjectId>> {
     let mut binder = Binder {
         d,
         hidden: CommonNames::default(),
         is_at_target: false,
         found: BTreeSet::new(),
+        opened,
         may_change_rows,
     };
-    match syntax::walk::visit_mut(&mut bound, &mut binder) {
+    match syntax::walk::visit_mut(query, &mut binder) {
         ControlFlow::Break(error) => Err(error),
-        ControlFlow::Continue(()) => Ok((bound, binder.found.into_iter().collect())),
+        ControlFlow::Continue(()) => Ok(binder.found.into_iter().collect()),
     }
 }
 

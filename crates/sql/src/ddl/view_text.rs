@@ -9,6 +9,7 @@ use super::names::{ident, quote_ident};
 use super::view::{constraint_of, quoted_ident};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::*;
+use crate::query::later::OpenedCall;
 use crate::query::names::{function_label, object_name, output_name};
 use crate::query::type_names::mentions;
 use sqlparser::ast::{self, Expr, Ident, Query, SelectItem, SetExpr, VisitorMut};
@@ -23,7 +24,7 @@ pub(super) const PROBE: &str = "........pg.renamed........";
 fn views_over(d: &DdlContext<'_>, relation: ObjectId) -> Vec<Arc<View>> {
     let views = d.catalog.views_over(d.database, relation);
     views
-        .filter(|view| view.depends_on.contains(&relation))
+        .filter(|view| view.known_objects().contains(&relation))
         .cloned()
         .collect()
 }
@@ -209,7 +210,7 @@ impl VisitorMut for Moved<'_> {
 /// is changed here must not reach their queries.
 fn as_seen_by(d: &DdlContext<'_>, view: &View, change: impl Fn(&mut Table)) -> Arc<Catalog> {
     let mut catalog = (**d.catalog).clone();
-    for oid in &view.depends_on {
+    for oid in &view.known_objects() {
         let mut table = match (d.catalog.table(*oid), d.catalog.view(*oid)) {
             (Some(table), _) => (**table).clone(),
             (None, Some(inner)) => inner.as_target(),
@@ -252,7 +253,7 @@ pub(super) fn views_of_column(
     let mut found = Vec::new();
     for view in views_over(d, table.oid) {
         let mut query = syntax::query(&view.query)?;
-        if has_alias_for(d, &query, table, position) {
+        if has_alias_for(d, &view, &query, table, position) {
             found.push(view);
             continue;
         }
@@ -272,8 +273,15 @@ pub(super) fn views_of_column(
     Ok(found)
 }
 
-/// Whether a list of aliases behind the table reaches the column. Such a list goes by places, which must stay what they are.
-fn has_alias_for(d: &DdlContext<'_>, query: &Query, table: &Table, position: usize) -> bool {
+/// Whether a list of aliases behind the table, or behind a function that gives its rows, reaches the column. Such a list goes by places,
+/// which must stay what they are.
+fn has_alias_for(
+    d: &DdlContext<'_>,
+    view: &View,
+    query: &Query,
+    table: &Table,
+    position: usize,
+) -> bool {
     let Some(schema) = d.catalog.schema(table.schema) else {
         return false;
     };
@@ -281,13 +289,27 @@ fn has_alias_for(d: &DdlContext<'_>, query: &Query, table: &Table, position: usi
     let mut search = AliasList {
         relation: [&schema.name, &table.name],
         longer_than: before.count(),
+        is_behind_call: false,
     };
-    syntax::walk::visit(query, &mut search).is_break()
+    if syntax::walk::visit(query, &mut search).is_break() {
+        return true;
+    }
+    let opened = || {
+        d.analyser
+            .columns_of_query(&as_seen_by(d, view, |_| {}), query)
+    };
+    let reaches =
+        |it: &OpenedCall| it.types.contains(&table.oid) && it.aliased > search.longer_than;
+    search.is_behind_call
+        && position < view.known_columns_of(table.oid)
+        && opened().is_ok_and(|(_, it)| it.calls.values().flatten().any(reaches))
 }
 
 struct AliasList<'a> {
     relation: [&'a str; 2],
     longer_than: usize,
+    /// Some function has such a list.
+    is_behind_call: bool,
 }
 
 impl ast::Visitor for AliasList<'_> {
@@ -302,6 +324,20 @@ impl ast::Visitor for AliasList<'_> {
                 ..
             } if alias.columns.len() > self.longer_than && object_name(name) == self.relation => {
                 ControlFlow::Break(())
+            }
+            ast::TableFactor::Table {
+                alias: Some(alias),
+                args: Some(_),
+                ..
+            }
+            | ast::TableFactor::Function {
+                alias: Some(alias), ..
+            }
+            | ast::TableFactor::UNNEST {
+                alias: Some(alias), ..
+            } => {
+                self.is_behind_call |= alias.columns.len() > self.longer_than;
+                ControlFlow::Continue(())
             }
             _ => ControlFlow::Continue(()),
         }

@@ -22,7 +22,7 @@ const PG_PUBLICATION_REL: u32 = 6106;
 const PG_PUBLICATION_NAMESPACE: u32 = 6237;
 
 /// The id of a catalog, and that of an object in it.
-type Address = (u32, ObjectId);
+pub(super) type Address = (u32, ObjectId);
 
 pub(super) fn dependencies(ctx: &Listing<'_>, out: &mut RowBuilder) -> Result<()> {
     let (catalog, database) = (&ctx.catalog, database(ctx));
@@ -77,6 +77,10 @@ pub(super) fn dependencies(ctx: &Listing<'_>, out: &mut RowBuilder) -> Result<()
                 'n',
             )?;
         }
+    }
+    for it in catalog.collations(database) {
+        let own = (super::collations::PG_COLLATION, it.oid);
+        rows.on(own, (PG_NAMESPACE, it.schema), 'n')?;
     }
     for publication in catalog.publications(database) {
         for member in &publication.members {

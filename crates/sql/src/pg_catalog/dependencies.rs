@@ -1,6 +1,7 @@
 //! What hangs on relations: pg_description, pg_depend.
 
 use super::attributes::default_oid;
+use super::belonging::columns_read;
 use super::definitions::RowBuilder;
 use super::listing::Listing;
 use super::relations::*;
@@ -137,6 +138,7 @@ pub fn pg_depend(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     super::belonging::dependencies(ctx, &mut out)?;
     super::foreign::dependencies(ctx, &mut out)?;
     super::policies::dependencies(ctx, &mut out)?;
+    super::references::dependencies(ctx, &mut out)?;
     super::user_types::dependencies(ctx, &mut out)?;
     super::routines::add_dependencies(ctx, &mut out)?;
     if ctx.has_rest() {
@@ -167,23 +169,24 @@ pub fn pg_depend(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     }
     for table in ctx.tables() {
         for (position, column) in table.live_columns() {
-            if column.default.is_some() || column.generated.is_some() {
+            let own = (position, if column.generated.is_some() { 'i' } else { 'a' });
+            let own = column
+                .default
+                .as_ref()
+                .or(column.generated.as_ref())
+                .map(|_| own);
+            let read = column
+                .generated
+                .iter()
+                .flat_map(|it| columns_read(table, it));
+            for (needed, kind) in own.into_iter().chain(read.map(|it| (it, 'n'))) {
                 out.push(&[
                     ("classid", oid(PG_ATTRDEF)),
                     ("objid", oid(default_oid(table.oid, position))),
                     ("refclassid", oid(PG_CLASS)),
                     ("refobjid", oid(table.oid)),
-                    ("refobjsubid", int4(position + 1)),
-                    ("deptype", character('a')),
-                ])?;
-            }
-            for sequence in column.default_sequences() {
-                out.push(&[
-                    ("classid", oid(PG_ATTRDEF)),
-                    ("objid", oid(default_oid(table.oid, position))),
-                    ("refclassid", oid(PG_CLASS)),
-                    ("refobjid", oid(sequence)),
-                    ("deptype", character('n')),
+                    ("refobjsubid", int4(needed + 1)),
+                    ("deptype", character(kind)),
                 ])?;
             }
         }

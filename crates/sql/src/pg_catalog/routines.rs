@@ -7,7 +7,7 @@ use super::type_usage::described;
 use super::usage::{SPECIFIC, Values, named};
 use super::value::*;
 use super::{extension_functions, function_names, routine_text};
-use crate::catalog::descriptor::{IndexKey, PG_CATALOG_OID};
+use crate::catalog::descriptor::PG_CATALOG_OID;
 use crate::catalog::routines::{Enabled, Routine, pseudo};
 use crate::catalog::store::BOOTSTRAP_ROLE_OID;
 use crate::context::StatementContext;
@@ -303,7 +303,7 @@ pub fn pg_trigger(ctx: &Listing<'_>) -> Result<Vec<Row>> {
     Ok(out.rows)
 }
 
-/// Rows of pg_depend, by which pg_dump puts a routine after the types and routines that it needs, and before what calls it.
+/// Rows of pg_depend, by which pg_dump puts a routine after its types and relations, and before its triggers.
 pub(super) fn add_dependencies(ctx: &Listing<'_>, out: &mut RowBuilder) -> Result<()> {
     use super::relations::PG_CLASS;
     let catalog = &ctx.catalog;
@@ -316,7 +316,6 @@ pub(super) fn add_dependencies(ctx: &Listing<'_>, out: &mut RowBuilder) -> Resul
             ("deptype", character('n')),
         ])
     };
-    let mut callers: Vec<(u32, u32, &String)> = Vec::new();
     for routine in ctx.routines() {
         for needed in routine
             .types()
@@ -332,60 +331,6 @@ pub(super) fn add_dependencies(ctx: &Listing<'_>, out: &mut RowBuilder) -> Resul
         }
         for key in crate::ddl::constraints_of_body(catalog, routine) {
             add(PG_PROC, routine.oid, super::relations::PG_CONSTRAINT, key)?;
-        }
-        callers.extend(routine.texts().map(|text| (PG_PROC, routine.oid, text)));
-    }
-    for table in ctx.tables() {
-        for (position, column) in table.live_columns() {
-            let own = super::attributes::default_oid(table.oid, position);
-            callers.extend(
-                column
-                    .default
-                    .iter()
-                    .chain(&column.generated)
-                    .map(|text| (super::relations::PG_ATTRDEF, own, text)),
-            );
-        }
-        for index in &table.indexes {
-            let keys = index.columns.iter().filter_map(|it| match &it.key {
-                IndexKey::Expression(text, _) => Some(text),
-                IndexKey::Column(_) => None,
-            });
-            callers.extend(
-                keys.chain(&index.predicate)
-                    .map(|text| (PG_CLASS, index.oid, text)),
-            );
-        }
-        callers.extend(
-            table
-                .checks
-                .iter()
-                .map(|it| (super::relations::PG_CONSTRAINT, it.oid, &it.expression)),
-        );
-    }
-    callers.extend(
-        ctx.views()
-            .into_iter()
-            .map(|it| (PG_CLASS, it.oid, &it.query)),
-    );
-    for named in ctx.named_types() {
-        if let Some(domain) = &named.domain {
-            callers.extend(domain.default.iter().map(|text| (PG_TYPE, named.oid, text)));
-            callers.extend(
-                domain
-                    .checks
-                    .iter()
-                    .map(|it| (super::relations::PG_CONSTRAINT, it.oid, &it.expression)),
-            );
-        }
-    }
-    for (class, caller, text) in callers {
-        for needed in text.split('"').filter_map(kept_id) {
-            if catalog.routine(needed).is_some() {
-                add(class, caller, PG_PROC, needed)?;
-            } else if let Some(own) = catalog.lesser(needed) {
-                add(class, caller, super::lesser::class_of(own.kind()).0, needed)?;
-            }
         }
     }
     ctx.triggers()

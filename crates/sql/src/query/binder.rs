@@ -124,6 +124,8 @@ pub(crate) struct Binder<'p> {
     pub(super) names_met: Option<super::locking_calls::NamesMet>,
     pub(super) subquery_modifiers: super::modifiers::SubqueryModifiers,
     pub(super) witnesses: super::presence::Witnesses,
+    /// While the query of a new view is bound.
+    pub(super) opened: Option<super::later::OpenedRows>,
     pub(super) bodies: super::routine_bodies::Bodies,
     /// How many BETWEENs have been met, which tells whether one lies within another.
     pub(super) betweens: usize,
@@ -188,6 +190,7 @@ impl<'p> Binder<'p> {
             names_met: None,
             subquery_modifiers: Default::default(),
             witnesses: Default::default(),
+            opened: None,
             bodies: Default::default(),
             betweens: 0,
             depth: 0,

@@ -424,6 +424,18 @@ impl Binder<'_> {
         left: Option<Left<'_>>,
         kind: JoinType,
     ) -> Result<Factor> {
+        let bound = self.factor_by_kind(factor, parent, left, kind)?;
+        self.note_call(factor, &bound.names);
+        Ok(bound)
+    }
+
+    fn factor_by_kind(
+        &mut self,
+        factor: &ast::TableFactor,
+        parent: Option<&Scope<'_>>,
+        left: Option<Left<'_>>,
+        kind: JoinType,
+    ) -> Result<Factor> {
         match factor {
             ast::TableFactor::Table {
                 name,

@@ -9,6 +9,7 @@ use super::from::{Factor, Left};
 use super::from_tables::column_aliases;
 use super::functions::FunctionUdf;
 use super::in_order::{calls_volatile_routine, has_kept_call};
+use super::later::later_name;
 use super::names::fold;
 use super::scope::{Relation, Scope, Typed, Visible};
 use super::set_functions::SetColumns;
@@ -166,7 +167,9 @@ impl Binder<'_> {
             builder = builder.alias(relation.clone()).map_err(from_datafusion)?;
         }
         let plan = builder.build().map_err(from_datafusion)?;
-        let aliases = column_aliases(alias, &shown, columns.len())?;
+        let known = columns.iter().filter(|it| later_name(&it.0).is_none());
+        let aliases = column_aliases(alias, &shown, known.count())?;
+        let mut given = aliases.iter().cloned();
         let is_defined = returned.is_some()
             || alias.is_some_and(|it| it.columns.iter().any(|it| it.data_type.is_some()));
         let has_fields = has_records || name != "unnest";
@@ -179,9 +182,14 @@ impl Binder<'_> {
                 } else {
                     Column::new(Some(relation.clone()), internal(i))
                 };
+                let hidden = later_name(&name).is_some();
                 Visible {
-                    hidden: false,
-                    name: aliases.get(i).cloned().unwrap_or(name),
+                    hidden,
+                    name: if hidden {
+                        name
+                    } else {
+                        given.next().unwrap_or(name)
+                    },
                     declared_modifier: is_defined
                         || has_fields && !super::modifiers::may_be_derived(&ty),
                     value: Typed::new(Expr::Column(column), ty),
@@ -415,8 +423,11 @@ impl Binder<'_> {
         let own = exprs.split_off(exprs.len() - columns.len());
         for (expr, (name, ty)) in own.into_iter().zip(std::mem::take(columns)) {
             let value = Typed::new(expr, ty);
-            let fields = match value.ty {
-                SqlType::Composite(_) => self.fields(&value)?,
+            let fields = match &value.ty {
+                SqlType::Composite(row) => {
+                    self.note_opened(row, true);
+                    self.fields(&value)?
+                }
                 _ => vec![(name, value)],
             };
             for (name, field) in fields {

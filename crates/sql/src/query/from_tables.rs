@@ -153,12 +153,6 @@ impl Binder<'_> {
             .collect()
     }
 
-    /// How many of a relation's columns can be seen here.
-    fn known_columns(&self, relation: u32) -> usize {
-        let view = self.in_view.as_ref();
-        view.map_or(usize::MAX, |view| view.known_columns_of(relation))
-    }
-
     fn stored_table(
         &mut self,
         table: &Arc<Table>,
@@ -173,10 +167,8 @@ impl Binder<'_> {
             Arc::make_mut(&mut table).inheritance.children.clear();
         }
         let source = self.source_of(&table, keyed);
-        let known = self.known_columns(table.oid);
         let columns = table
             .live_columns()
-            .filter(|(position, c)| *position < known || c.is_xmin)
             .map(|(position, c)| {
                 (
                     c.name.clone(),
@@ -199,7 +191,12 @@ impl Binder<'_> {
                 .or_else(|| schema.map(str::to_string)),
         };
         let stored = Some((table.clone(), only));
-        let factor = self.scan(&table.name, schema, source, columns, alias, stored)?;
+        let mut factor = self.scan(&table.name, schema, source, columns, alias, stored)?;
+        let known = self.known_columns(table.oid);
+        if known < table.columns.len() {
+            let known = table.shown_columns().filter(|(at, _)| *at < known);
+            Self::hide_later(&mut factor.names, known.count());
+        }
         let columns = factor.names.relations.iter().flat_map(|it| &it.columns);
         let xmin = columns.filter(|it| it.attribute == XMIN_ATTRIBUTE);
         (self.xmin_columns).extend(xmin.filter_map(|it| it.value.expr.try_as_col().cloned()));
@@ -382,14 +379,11 @@ impl Binder<'_> {
             column.domain = self.planner.catalog.column_domain(view.oid, attribute);
         }
         let mut factor = self.derived(bound, &shown, alias, false)?;
-        let newer = self.known_columns(view.oid).min(declared.len())..declared.len();
-        // One that is found by qualified names only has none.
-        if !factor.names.visible.is_empty() {
-            factor.names.visible.drain(newer.clone());
+        if self.known_columns(view.oid) < declared.len() {
+            Self::hide_later(&mut factor.names, self.known_columns(view.oid));
         }
         let schema = self.planner.catalog.schema(view.schema);
         for relation in &mut factor.names.relations {
-            relation.columns.drain(newer.clone());
             relation.row.view = Some(Arc::clone(view));
             relation.schema = schema.filter(|_| alias.is_none()).map(|it| it.name.clone());
         }

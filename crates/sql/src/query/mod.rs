@@ -96,6 +96,7 @@ pub(crate) mod join_keys;
 mod join_order;
 pub(crate) mod kernels;
 pub(crate) mod key_function;
+pub mod later;
 pub(crate) mod limit;
 pub(crate) mod literals;
 mod local_frames;

@@ -11,6 +11,7 @@ use super::binder::Binder;
 use super::errors::from_datafusion;
 use super::expressions::Site;
 use super::from::Factor;
+use super::later::OpenedRows;
 use super::names::object_name;
 use super::scope::Scope;
 use super::system_columns::names_ctid;
@@ -272,9 +273,13 @@ impl<'a> Planner<'a> {
         bound.ok().map(|_| binder.into_declared())
     }
 
-    /// The columns that a query uses of the relations that it names, each once and without system columns.
-    pub(crate) fn columns_of_query(&self, query: &ast::Query) -> Result<Vec<ColumnId>> {
+    /// The columns that a query uses of the relations that it names, each once and without system columns; and the rows that it opens.
+    pub(crate) fn columns_of_query(
+        &self,
+        query: &ast::Query,
+    ) -> Result<(Vec<ColumnId>, OpenedRows)> {
         let mut binder = Binder::new(self, Vec::new());
+        binder.opened = Some(OpenedRows::default());
         binder.permission.noting = Noting::Named;
         binder.show_system_columns(query);
         binder.surrounded(|binder| binder.query(query, None))?;
@@ -286,7 +291,7 @@ impl<'a> Planner<'a> {
                 .table(*relation)
                 .is_none_or(|it| *at < it.columns.len())
         });
-        Ok(used)
+        Ok((used, binder.opened.unwrap_or_default()))
     }
 
     /// The columns that a condition and a select list use, each as often as the binder comes by it.

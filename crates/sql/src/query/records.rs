@@ -6,6 +6,7 @@
 use super::binder::{Binder, literal, unnested};
 use super::expressions::{Site, balanced};
 use super::functions::FunctionUdf;
+use super::later::later_name;
 use super::literals::{string_value, text_literal};
 use super::names::object_name;
 use super::overload::undefined_function;
@@ -160,8 +161,16 @@ impl Binder<'_> {
         } else {
             "record of"
         };
-        let fields = fields_of(relation);
-        // A view does not see the columns that a table got later.
+        let mut fields = Fields::new();
+        for column in relation.columns {
+            if let Some(name) = later_name(&column.name) {
+                self.permission.uses(&column.value.expr)?;
+                fields.push((name.to_owned(), column.value));
+            } else if !column.hidden {
+                fields.push((column.name, column.value));
+            }
+        }
+        // A function has a column more WITH ORDINALITY.
         let named = named.filter(|named| named.fields().len() == fields.len());
         let row_type = named.unwrap_or_else(|| anonymous(&fields));
         let mut row = self.record(function, &row_type, fields)?;
@@ -176,6 +185,7 @@ impl Binder<'_> {
         if let SqlType::Composite(own) = &record.ty
             && let Some(at) = own.position(name)
         {
+            self.note_opened(own, false);
             let ty = own.fields()[at].1.clone();
             return self.field_at(record, at, ty);
         }
@@ -212,7 +222,7 @@ impl Binder<'_> {
         self.internal_call("record field", vec![record, at], ty)
     }
 
-    /// All fields of a record.
+    /// All fields of a record, the [later](super::later) ones with their mark.
     pub(super) fn fields(&mut self, record: &Typed) -> Result<Fields> {
         let SqlType::Composite(own) = &record.ty else {
             let message = match &record.ty {
@@ -222,8 +232,10 @@ impl Binder<'_> {
             return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message));
         };
         let mut fields = Vec::with_capacity(own.fields().len());
-        for (at, (name, ty)) in own.fields().iter().enumerate() {
-            fields.push((name.clone(), self.field_at(record.clone(), at, ty.clone())?));
+        self.note_opened(own, false);
+        for (at, (_, ty)) in own.fields().iter().enumerate() {
+            let name = self.field_name(own, at);
+            fields.push((name, self.field_at(record.clone(), at, ty.clone())?));
         }
         Ok(fields)
     }
@@ -260,7 +272,9 @@ impl Binder<'_> {
             return Ok(None);
         }
         let record = self.expr(expr, site)?;
-        self.fields(&record).map(Some)
+        let mut fields = self.fields(&record)?;
+        fields.retain(|(name, _)| later_name(name).is_none());
+        Ok(Some(fields))
     }
 
     /// `IS [NOT] DISTINCT FROM`. Two row constructors are compared field by field.

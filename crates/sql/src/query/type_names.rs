@@ -327,6 +327,14 @@ fn kept_names(text: &str) -> Result<Vec<Kept<'_>>> {
     Ok(found.collect())
 }
 
+/// The objects that a definition's text names by their ids.
+pub fn kept_ids(text: &str) -> impl Iterator<Item = ObjectId> {
+    kept_names(text)
+        .unwrap_or_default()
+        .into_iter()
+        .map(|it| it.oid)
+}
+
 /// Whether a definition's text has a type that a user made.
 pub fn mentions(text: &str, oid: ObjectId) -> bool {
     text.contains(&format!("{KEPT}{oid}\""))

@@ -8,6 +8,7 @@ use crate::ddl::analysis::{Analysed, Analyser, RowExpression};
 use crate::ddl::parse_expression;
 use crate::direct::{Input, Scalar};
 use crate::instance::Instance;
+use crate::query::later::OpenedRows;
 use crate::query::permission::{ColumnId, Noting};
 use crate::query::returned::Surrounding;
 use crate::query::routine_calls::volatility;
@@ -126,7 +127,7 @@ impl Analyser for SessionAnalyser {
         &self,
         catalog: &Arc<Catalog>,
         query: &ast::Query,
-    ) -> Result<Vec<ColumnId>> {
+    ) -> Result<(Vec<ColumnId>, OpenedRows)> {
         self.planner(catalog).columns_of_query(query)
     }
 

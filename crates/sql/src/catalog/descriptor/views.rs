@@ -6,7 +6,7 @@ use crate::catalog::domains::DomainUse;
 use crate::catalog::routines::Trigger;
 use crate::catalog::rules::Rule;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use types::SqlType;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -41,7 +41,8 @@ pub struct View {
     /// The columns of those relations that it uses, by position. Only catalogs show them: an earlier release leaves them out.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub used_columns: Vec<(ObjectId, usize)>,
-    /// How many columns each of them had when the query was written, dropped ones included. It sees no later ones.
+    /// How many columns each of them had when the query was written, dropped ones included. It names no later ones. The same for the
+    /// relations and composite types whose fields it uses without reading them, as in the rows of a function.
     #[serde(default)]
     pub known_columns: Vec<(ObjectId, usize)>,
     #[serde(default)]
@@ -92,6 +93,12 @@ impl View {
             .iter()
             .find(|(name, _)| name == "check_option")?;
         Some(value.to_uppercase())
+    }
+
+    /// The objects whose columns the query may name.
+    pub fn known_objects(&self) -> BTreeSet<ObjectId> {
+        let known = self.known_columns.iter().map(|(oid, _)| oid);
+        known.chain(&self.depends_on).copied().collect()
     }
 
     /// The query sees a relation's columns below this position.

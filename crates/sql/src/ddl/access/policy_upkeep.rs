@@ -34,7 +34,8 @@ pub(crate) async fn follow_changes(d: &mut DdlContext<'_>) -> Result<()> {
         return Ok(());
     }
     // Which types, functions and schemas a policy names is not kept.
-    let concerns_all = changed.iter().any(|oid| before.relation(*oid).is_none());
+    let concerns_all = (changed.iter())
+        .any(|oid| before.relation(*oid).is_none() || before.is_named_in_texts(*oid));
     let changes_types = changed.iter().any(|oid| before.named_type(*oid).is_some());
     let tables: Vec<Arc<Table>> = before.tables_with_policies(d.database).cloned().collect();
     for old in tables {
@@ -130,6 +131,8 @@ fn differs(before: &Catalog, after: &Catalog, oid: ObjectId) -> bool {
     };
     (old.name, old.schema) != (new.name, new.schema)
         || before.lesser_objects(oid).len() > after.lesser_objects(oid).len()
+        || before.collations(oid).len() > after.collations(oid).len()
+        || before.extensions(oid).len() > after.extensions(oid).len()
         || before.column_names(oid) != after.column_names(oid)
         || types(before) != types(after)
 }
@@ -181,20 +184,30 @@ impl Change<'_, '_> {
         }) {
             return Ok(condition);
         }
-        let mut dropped = self
-            .d
-            .changes
-            .keys()
-            .filter(|oid| after.object(**oid).is_none());
-        let object = dropped.find_map(|oid| self.before.object(*oid));
-        let mut lesser = self.before.lesser_objects(self.d.database).iter();
-        let lesser = lesser.find(|it| after.lesser(it.oid).is_none());
-        let what = (object.map(|it| format!("{} {}", it.noun, it.name)))
-            .or_else(|| Some(self.before.lesser_described(&[], lesser?)));
-        Err(match what {
+        Err(match self.dropped() {
             Some(what) => needed(&what),
             None => Error::unsupported("a change that gives a policy's condition another meaning"),
         })
+    }
+
+    /// What messages call an object that the statement has dropped.
+    fn dropped(&self) -> Option<String> {
+        let (before, after, database) = (self.before, &*self.d.catalog, self.d.database);
+        let mut gone = (self.d.changes.keys()).filter(|oid| after.object(**oid).is_none());
+        if let Some(it) = gone.find_map(|oid| before.object(*oid)) {
+            return Some(format!("{} {}", it.noun, it.name));
+        }
+        let mut extensions = before.extensions(database).iter();
+        if let Some(it) = extensions.find(|it| after.extension(it.oid).is_none()) {
+            return Some(format!("extension {}", it.name));
+        }
+        let mut collations = before.collations(database).iter();
+        if let Some(it) = collations.find(|it| after.collation(database, it.oid).is_none()) {
+            return Some(format!("collation {}", it.name));
+        }
+        let mut lesser = before.lesser_objects(database).iter();
+        let lesser = lesser.find(|it| after.lesser(it.oid).is_none())?;
+        Some(before.lesser_described(&[], lesser))
     }
 
     fn follow_column(

@@ -18,7 +18,7 @@ pub(in crate::ddl) struct Plan {
     pub views: BTreeSet<ObjectId>,
     pub routines: BTreeSet<ObjectId>,
     pub lesser: BTreeSet<ObjectId>,
-    pub(super) sequences: BTreeSet<ObjectId>,
+    pub sequences: BTreeSet<ObjectId>,
     /// (referencing table, constraint name).
     foreign_keys: BTreeSet<(ObjectId, String)>,
     /// (table, column) whose default uses a dropped sequence.

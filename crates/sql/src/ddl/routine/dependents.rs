@@ -7,7 +7,6 @@ use crate::catalog::store::NameKind;
 use crate::ddl::DdlContext;
 use crate::ddl::drop::Plan;
 use crate::ddl::drop_type::OfTypes;
-use crate::query::type_names::mentions;
 use std::collections::BTreeSet;
 use syntax::RoutineName;
 use txn::kv::LockMode;
@@ -18,8 +17,6 @@ use types::{Result, SqlState};
 pub(in crate::ddl) struct OfRoutines {
     routines: BTreeSet<ObjectId>,
     lesser: BTreeSet<ObjectId>,
-    /// Relation and trigger.
-    triggers: BTreeSet<(ObjectId, ObjectId)>,
     /// Conflict rules: the table, and the column unless it is the table's.
     rules: Vec<(ObjectId, Option<String>)>,
     callers: OfTypes,
@@ -105,6 +102,15 @@ impl OfRoutines {
     pub fn find(d: &DdlContext<'_>, plan: &mut Plan) -> Result<OfRoutines> {
         let (mut found, mut seen) = (OfRoutines::default(), BTreeSet::new());
         loop {
+            // The plan has found the defaults of columns.
+            let sequences = plan.sequences.iter().filter(|it| seen.insert(**it));
+            let named = sequences.filter(|it| d.catalog.is_named_in_texts(**it));
+            for sequence in Vec::from_iter(named.filter_map(|it| d.catalog.sequence(*it))) {
+                let what = format!("sequence {}", sequence.name);
+                found
+                    .callers
+                    .add_users(d, sequence.oid, None, &what, plan)?;
+            }
             let relations: Vec<ObjectId> = plan
                 .tables
                 .union(&plan.views)
@@ -122,7 +128,8 @@ impl OfRoutines {
                         .any(|own| own == row || own == row + DERIVED_ID_STEP)
                         || it.depends_on.contains(&(row - DERIVED_ID_STEP))
                 });
-                if d.catalog.may_be_column_type(row - DERIVED_ID_STEP) {
+                let relation = row - DERIVED_ID_STEP;
+                if d.catalog.may_be_column_type(relation) || d.catalog.is_named_in_texts(relation) {
                     let named = d.catalog.any_type(row);
                     found
                         .callers
@@ -176,23 +183,11 @@ impl OfRoutines {
                     }
                 }
             }
-            for (relation, name, it) in d.catalog.triggers(d.database) {
-                let calls =
-                    it.function == oid || it.when.as_ref().is_some_and(|text| mentions(text, oid));
-                if calls && !seen.contains(&relation) && found.triggers.insert((relation, it.oid)) {
-                    plan.add_dependent(format!("trigger {} on table {name}", it.name), &what);
-                }
-            }
         }
     }
 
     /// After the plan has dropped its relations.
     pub async fn drop(self, d: &mut DdlContext<'_>) -> Result<()> {
-        for (relation, trigger) in self.triggers {
-            if d.catalog.relation(relation).is_some() {
-                crate::ddl::trigger::remove(d, relation, trigger).await?;
-            }
-        }
         for (table, column) in self.rules {
             if d.catalog.table(table).is_some() {
                 let default = crate::ddl::replicated::set_rule(d, table, column.as_deref(), None);

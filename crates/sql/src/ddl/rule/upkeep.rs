@@ -28,6 +28,7 @@ pub(in crate::ddl) async fn follow(d: &mut DdlContext<'_>, before: &Catalog) -> 
         differs(before.routine(*oid), now.routine(*oid))
             || differs(before.named_type(*oid), now.named_type(*oid))
             || differs(before.schema(*oid), now.schema(*oid))
+            || before.is_named_in_texts(*oid)
             // It has the operators.
             || differs(before.database(*oid), now.database(*oid))
     });
