@@ -183,7 +183,7 @@ impl Catalog {
         if let Some(view) = self.stored_query(oid) {
             let named = view.query.split('"').filter_map(kept_id);
             keys.extend(named.map(|it| Key::Over(it % DERIVED_ID_STEP)));
-            keys.extend(view.known_objects().into_iter().map(Key::Over));
+            keys.extend(view.known_relations().into_iter().map(Key::Over));
             let held = view.columns.iter().filter_map(|it| relation_of_rows(&it.1));
             keys.extend(held.map(Key::RowsOf));
             if !view.rules.is_empty() {

@@ -231,10 +231,12 @@ pub(super) async fn rename_label(d: &mut DdlContext<'_>, label: Relabel<'_>) -> 
     for named in before.named_types(d.database) {
         let uses = |domain: &Domain| {
             named.sql_type.contains(of)
-                || domain
+                || (domain
                     .checks
                     .iter()
-                    .any(|check| mentions(&check.expression, of))
+                    .map(|it| &it.expression)
+                    .chain(&domain.default))
+                .any(|text| mentions(text, of))
         };
         if !named.domain.as_ref().is_some_and(uses) {
             continue;

@@ -112,7 +112,7 @@ pub(super) async fn rename_view_column(
 /// Whether a view may use a column of a table.
 pub(super) fn uses_column(view: &View, table: &Table, name: &str) -> bool {
     let is_known = |position| position < view.known_columns_of(table.oid);
-    view.known_objects().contains(&table.oid)
+    view.known_relations().contains(&table.oid)
         && table.column_position(name).is_some_and(is_known)
         && mentions(&view.query, name)
 }

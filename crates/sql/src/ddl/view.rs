@@ -11,6 +11,8 @@ use crate::catalog::Relation;
 use crate::catalog::descriptor::*;
 use crate::catalog::store::{self, NameKind};
 use crate::query::later::OpenedRows;
+use crate::query::names::function_label;
+use crate::query::type_names::kept_id;
 use sqlparser::ast::{
     self, Ident, ObjectName, ObjectNamePart, Query, SelectItem, SelectItemQualifiedWildcardKind,
     VisitMut, VisitorMut,
@@ -27,7 +29,8 @@ pub(super) async fn create_view(
     let (schema, name) = object_name(d, &create.name)?;
     let (mut query, depends_on) = bind_relations(d, &*create.query)?;
     let found = d.analyser.query(d.catalog, &query)?;
-    let (used_columns, opened) = d.analyser.columns_of_query(d.catalog, &query)?;
+    let (mut used_columns, opened) = d.analyser.columns_of_query(d.catalog, &query)?;
+    used_columns.dedup();
     if !opened.calls.is_empty() {
         visited(d, &mut query, &opened, false)?;
     }
@@ -85,15 +88,11 @@ pub(super) async fn create_view(
     }
     let names: Vec<String> = columns.iter().map(|(name, _)| name.clone()).collect();
     super::view_text::name_columns(&mut query, &own_names, &names)?;
-    let mut known = opened.types;
+    let mut known = opened.relations;
     known.extend(&depends_on);
-    let columns_of = |oid: &ObjectId| {
-        let count = match (d.catalog.table(*oid), d.catalog.view(*oid)) {
-            (Some(table), _) => table.columns.len(),
-            (_, Some(view)) => view.columns.len(),
-            _ => d.catalog.named_type(*oid)?.attributes.len(),
-        };
-        Some((*oid, count))
+    let columns_of = |oid: &ObjectId| match d.catalog.table(*oid) {
+        Some(table) => Some((*oid, table.columns.len())),
+        None => Some((*oid, d.catalog.view(*oid)?.columns.len())),
     };
     let known_columns = known.iter().filter_map(columns_of).collect();
     for oid in &known {
@@ -405,6 +404,10 @@ impl Binder<'_, '_> {
                     Some(_) => self.columns_of_call(factor),
                 };
                 let last = match name.0.last() {
+                    // In a body it has its routine's id already.
+                    Some(ObjectNamePart::Identifier(last)) if kept_id(&last.value).is_some() => {
+                        Some(quoted_ident(&function_label(name)))
+                    }
                     Some(ObjectNamePart::Identifier(last)) => Some(last.clone()),
                     _ => None,
                 };
@@ -435,7 +438,7 @@ impl Binder<'_, '_> {
         })
     }
 
-    /// Those of a function that gives rows of a named type, if their names tell them apart.
+    /// Those of a function that gives rows of a relation, if their names tell them apart.
     fn columns_of_call(&self, factor: &ast::TableFactor) -> Option<Vec<Ident>> {
         let calls = Some(&self.opened.calls).filter(|it| !it.is_empty())?;
         let names = &calls.get(&factor.to_string())?.as_ref()?.columns;

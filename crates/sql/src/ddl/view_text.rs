@@ -24,7 +24,7 @@ pub(super) const PROBE: &str = "........pg.renamed........";
 fn views_over(d: &DdlContext<'_>, relation: ObjectId) -> Vec<Arc<View>> {
     let views = d.catalog.views_over(d.database, relation);
     views
-        .filter(|view| view.known_objects().contains(&relation))
+        .filter(|view| view.known_relations().contains(&relation))
         .cloned()
         .collect()
 }
@@ -210,7 +210,7 @@ impl VisitorMut for Moved<'_> {
 /// is changed here must not reach their queries.
 fn as_seen_by(d: &DdlContext<'_>, view: &View, change: impl Fn(&mut Table)) -> Arc<Catalog> {
     let mut catalog = (**d.catalog).clone();
-    for oid in &view.known_objects() {
+    for oid in &view.known_relations() {
         let mut table = match (d.catalog.table(*oid), d.catalog.view(*oid)) {
             (Some(table), _) => (**table).clone(),
             (None, Some(inner)) => inner.as_target(),
@@ -299,7 +299,7 @@ fn has_alias_for(
             .columns_of_query(&as_seen_by(d, view, |_| {}), query)
     };
     let reaches =
-        |it: &OpenedCall| it.types.contains(&table.oid) && it.aliased > search.longer_than;
+        |it: &OpenedCall| it.relations.contains(&table.oid) && it.aliased > search.longer_than;
     search.is_behind_call
         && position < view.known_columns_of(table.oid)
         && opened().is_ok_and(|(_, it)| it.calls.values().flatten().any(reaches))
@@ -344,7 +344,7 @@ impl ast::Visitor for AliasList<'_> {
     }
 }
 
-/// Finds what uses columns without their names: NATURAL joins, and aliases for the columns of a WITH query.
+/// Finds what uses columns without their names: NATURAL joins, and aliases for the columns of a WITH query or of a star that was not written out.
 struct UnnamedUses;
 
 impl VisitorMut for UnnamedUses {
@@ -362,6 +362,13 @@ impl VisitorMut for UnnamedUses {
             ast::TableFactor::NestedJoin {
                 table_with_joins, ..
             } if is_natural(table_with_joins) => ControlFlow::Break(()),
+            ast::TableFactor::Derived {
+                subquery,
+                alias: Some(alias),
+                ..
+            } if !alias.columns.is_empty() && has_star_over_join(subquery) => {
+                ControlFlow::Break(())
+            }
             ast::TableFactor::Table {
                 name,
                 alias: Some(alias),
@@ -373,6 +380,20 @@ impl VisitorMut for UnnamedUses {
             _ => ControlFlow::Continue(()),
         }
     }
+}
+
+/// Those over USING stay stars.
+fn has_star_over_join(query: &Query) -> bool {
+    query.body.as_select().is_some_and(|select| {
+        let mut joins = select.from.iter().flat_map(|it| &it.joins);
+        select.projection.iter().any(|it| value_of(it).is_none())
+            && joins.any(|it| {
+                matches!(
+                    constraint_of(&it.join_operator),
+                    Some(ast::JoinConstraint::Using(_))
+                )
+            })
+    })
 }
 
 fn is_natural(from: &ast::TableWithJoins) -> bool {
@@ -389,6 +410,20 @@ fn references(
     position: usize,
 ) -> Vec<usize> {
     let catalog = probing(d, view, table.oid, position, true);
+    // How often the column is used as [`PROBE`], and by its own name. The fields of rows are not counted.
+    let uses = |query: &Query| {
+        let (used, _) = d.analyser.columns_of_query(&catalog, query).ok()?;
+        let own = used.iter().filter(|(relation, _)| *relation == table.oid);
+        let as_probe = own.clone().filter(|(_, at)| *at == position).count();
+        Some((as_probe, own.count() - as_probe))
+    };
+    let before = std::cell::LazyCell::new(|| uses(query));
+    // A subquery's own column of that name hides this one, but not the probe.
+    let is_hidden = |probe: &Query| {
+        (*before)
+            .zip(uses(probe))
+            .is_some_and(|(then, now)| now.0 > then.0 && now.1 >= then.1)
+    };
     let mut found = Vec::new();
     for number in 0.. {
         let (probe, count) = renamed(query, &table.columns[position].name, PROBE, &[number]);
@@ -397,7 +432,9 @@ fn references(
         }
         // GROUP BY may still have the other name.
         let analysed = d.analyser.query(&catalog, &probe);
-        if !analysed.is_err_and(|error| error.state == types::SqlState::UNDEFINED_COLUMN) {
+        if !analysed.is_err_and(|error| error.state == types::SqlState::UNDEFINED_COLUMN)
+            && !is_hidden(&probe)
+        {
             found.push(number);
         }
     }

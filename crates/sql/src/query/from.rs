@@ -6,6 +6,7 @@ use super::errors::from_datafusion;
 use super::expressions::Site;
 use super::from_order;
 use super::in_order::{is_volatile, is_volatile_call};
+use super::later::later_name;
 use super::names::{fold, object_name};
 use super::nested::{free_references, names_any, subquery_in};
 use super::permission::Mark;
@@ -328,6 +329,14 @@ impl Binder<'_> {
             return Err(Error::unsupported("LEFT JOIN LATERAL with a condition"));
         };
         select.from[0].relation = function.clone();
+        for column in own
+            .columns
+            .iter()
+            .filter(|it| later_name(&it.name).is_some())
+        {
+            let name = ast::Expr::Identifier(ast::Ident::with_quote('"', &column.name));
+            select.projection.push(ast::SelectItem::UnnamedExpr(name));
+        }
         let bound = self.deeper(|binder| binder.query(&query, Some(left)))?;
         let bound = self.settle_unknowns(bound)?;
         let mut factor = self.derived(bound, &own.alias, None, true)?;

@@ -5,6 +5,7 @@ use super::errors::from_datafusion;
 use super::foreign_scan::ForeignData;
 use super::from::Factor;
 use super::in_order::{columns_needed, has_kept_call, items_with};
+use super::later::later_name;
 use super::names::{fold, object_name};
 use super::output_columns::rename;
 use super::output_columns::unqualified;
@@ -440,7 +441,7 @@ impl Binder<'_> {
             .into_iter()
             .enumerate()
             .map(|(i, column)| Visible {
-                hidden: column.name.starts_with(HIDDEN),
+                hidden: column.name.starts_with(HIDDEN) || later_name(&column.name).is_some(),
                 name: match (aliases.get(i), column.name.strip_prefix(HIDDEN)) {
                     (Some(alias), _) => alias.clone(),
                     (None, Some(name)) => name.to_owned(),

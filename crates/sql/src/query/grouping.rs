@@ -56,7 +56,7 @@ impl Keys<'_> {
         }
         let other = |(named, item): &(Expr, Option<usize>)| named == value && *item != Some(index);
         // A constant is the same wherever it stands, and its column is not.
-        if self.sets && (is_constant(value) || self.named.iter().any(other)) {
+        if self.sets && (matches!(value, Expr::Literal(..)) || self.named.iter().any(other)) {
             let column = Column::new_unqualified(binder.qualifier("group#"));
             self.own.push((index, value.clone(), column.clone()));
             return Ok(Expr::Column(column));
@@ -95,10 +95,6 @@ fn by_itself(value: Expr, ty: &SqlType) -> Expr {
         ty => ty.clone(),
     };
     FunctionUdf::new(Arc::new(function), vec![ty.clone()], ty).call(vec![value])
-}
-
-fn is_constant(expr: &Expr) -> bool {
-    matches!(expr, Expr::Literal(..) | Expr::Placeholder(_))
 }
 
 fn sets_of(expr: &ast::Expr) -> Option<&[Vec<ast::Expr>]> {
@@ -252,9 +248,6 @@ impl Binder<'_> {
         check_sortable(&value.ty)?;
         let value = value.expr;
         let item = keys.items.iter().position(|item| item.value.expr == value);
-        if let Some(item) = item.filter(|_| keys.sets && is_constant(&value)) {
-            return keys.item(item, self);
-        }
         keys.named.push((value.clone(), item));
         Ok(value)
     }
@@ -289,8 +282,6 @@ impl Binder<'_> {
             })
             .collect();
         check_grouping_calls(&aggregates, &[&map[..], &stand_ins[..]].concat())?;
-        // Inside of an expression a parameter keeps its value, also in a set that does not group by it.
-        map.retain(|(key, _)| !matches!(key, Expr::Placeholder(_)));
         if groups.is_empty() && aggregates.is_empty() {
             // HAVING alone makes one group, which the plan needs something to know of.
             let one = Expr::Literal(ScalarValue::Int64(Some(1)), None);

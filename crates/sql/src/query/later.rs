@@ -19,29 +19,28 @@ pub(super) fn later_name(name: &str) -> Option<&str> {
     name.strip_prefix(LATER)
 }
 
-/// The named types of records whose fields a query uses, not counting the views below it.
+/// The row types whose fields a query uses, not counting the views below it.
 #[derive(Default)]
 pub struct OpenedRows {
-    /// Relations for their row types, and composite types.
-    pub types: BTreeSet<ObjectId>,
+    pub relations: BTreeSet<ObjectId>,
     /// The functions in FROM that give such records, by their text. `None`: two that are written alike differ.
     pub calls: BTreeMap<String, Option<OpenedCall>>,
-    /// Those of `types` that the present item of FROM has spread.
+    /// Those of `relations` that the present item of FROM has spread.
     pub(super) spread: Vec<ObjectId>,
 }
 
 #[derive(PartialEq)]
 pub struct OpenedCall {
-    /// As in [`OpenedRows::types`].
-    pub types: Vec<ObjectId>,
+    /// Those whose rows it gives.
+    pub relations: Vec<ObjectId>,
     pub columns: Vec<String>,
     /// How many of the columns have their names from an alias.
     pub aliased: usize,
 }
 
-/// The object whose columns are the fields.
+/// The relation whose columns are the fields. A composite type has none: it cannot grow under a view that shows all its fields.
 fn holder(row: &CompositeType) -> Option<ObjectId> {
-    (!row.is_anonymous()).then(|| row.oid() % DERIVED_ID_STEP)
+    row.oid().checked_sub(DERIVED_ID_STEP)
 }
 
 impl Binder<'_> {
@@ -75,7 +74,7 @@ impl Binder<'_> {
     /// `is_spread`: its fields become the columns of an item of FROM.
     pub(super) fn note_opened(&mut self, row: &CompositeType, is_spread: bool) {
         if let (Some(opened), None) = (&mut self.opened, &self.in_view) {
-            opened.types.extend(holder(row));
+            opened.relations.extend(holder(row));
             opened.spread.extend(holder(row).filter(|_| is_spread));
         }
     }
@@ -92,7 +91,7 @@ impl Binder<'_> {
         };
         let columns = names.relations.iter().flat_map(|it| it.shown());
         let call = Some(OpenedCall {
-            types: std::mem::take(&mut opened.spread),
+            relations: std::mem::take(&mut opened.spread),
             columns: columns.map(|it| it.name.clone()).collect(),
             aliased: alias.as_ref().map_or(0, |it| it.columns.len()),
         });

@@ -273,7 +273,7 @@ impl<'a> Planner<'a> {
         bound.ok().map(|_| binder.into_declared())
     }
 
-    /// The columns that a query uses of the relations that it names, each once and without system columns; and the rows that it opens.
+    /// The columns that a query uses of the relations that it names, sorted, each as often as the binder comes by it, and without system columns; and the rows that it opens.
     pub(crate) fn columns_of_query(
         &self,
         query: &ast::Query,
@@ -285,7 +285,6 @@ impl<'a> Planner<'a> {
         binder.surrounded(|binder| binder.query(query, None))?;
         let mut used = binder.permission.noted;
         used.sort_unstable();
-        used.dedup();
         used.retain(|(relation, at)| {
             self.catalog
                 .table(*relation)

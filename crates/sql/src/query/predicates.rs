@@ -425,6 +425,33 @@ pub(crate) fn row_items(expr: &ast::Expr) -> Option<Vec<&ast::Expr>> {
     }
 }
 
+/// Writes those stars of `ROW(…)` or `(…, …)` out for which `columns` knows the columns.
+pub(crate) fn spread_stars(
+    row: &mut ast::Expr,
+    columns: impl Fn(&ast::ObjectName) -> Option<Vec<ast::Expr>>,
+) {
+    let of_star = |item: &ast::Expr| match item {
+        ast::Expr::QualifiedWildcard(name, _) => columns(name),
+        _ => None,
+    };
+    let Some(items) = row_items(row).filter(|all| all.iter().any(|it| of_star(it).is_some()))
+    else {
+        return;
+    };
+    let spread = |it: &ast::Expr| of_star(it).unwrap_or_else(|| vec![it.clone()]);
+    let items = Vec::from_iter(items.into_iter().flat_map(spread));
+    match row {
+        ast::Expr::Function(ast::Function {
+            args: ast::FunctionArguments::List(list),
+            ..
+        }) => {
+            let argument = |it| ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(it));
+            list.args = items.into_iter().map(argument).collect();
+        }
+        tuple => *tuple = ast::Expr::Tuple(items),
+    }
+}
+
 /// The parts of a row that is compared part by part: `(a, b)` or `ROW(a)`, but not `ROW(t.*)`.
 pub(super) fn compared_row(expr: &ast::Expr) -> Option<&[ast::Expr]> {
     use ast::Expr as E;

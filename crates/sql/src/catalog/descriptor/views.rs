@@ -42,7 +42,7 @@ pub struct View {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub used_columns: Vec<(ObjectId, usize)>,
     /// How many columns each of them had when the query was written, dropped ones included. It names no later ones. The same for the
-    /// relations and composite types whose fields it uses without reading them, as in the rows of a function.
+    /// relations whose fields it uses without reading them, as in the rows of a function.
     #[serde(default)]
     pub known_columns: Vec<(ObjectId, usize)>,
     #[serde(default)]
@@ -95,8 +95,8 @@ impl View {
         Some(value.to_uppercase())
     }
 
-    /// The objects whose columns the query may name.
-    pub fn known_objects(&self) -> BTreeSet<ObjectId> {
+    /// The relations whose columns the query may name.
+    pub fn known_relations(&self) -> BTreeSet<ObjectId> {
         let known = self.known_columns.iter().map(|(oid, _)| oid);
         known.chain(&self.depends_on).copied().collect()
     }

@@ -1,7 +1,7 @@
 //! Keeps policies true when what they name is renamed, changed or dropped.
 //!
 //! It runs after every definition and compares the catalog before with the one after, so no statement can forget it. A
-//! condition gets the new names, and must then use the same columns as before. If it does not, the statement is refused, or,
+//! condition gets the new names, and must then use the same columns as before, if need be with their relations' names. If it does not, the statement is refused, or,
 //! with CASCADE, the policy is dropped.
 
 use crate::access::policy::Policy;
@@ -15,9 +15,10 @@ use crate::pg_catalog::relations::schema_name;
 use crate::query::names::object_name;
 use crate::query::permission::ColumnId;
 use sqlparser::ast::{
-    Expr, Ident, Select, SelectItem, SelectItemQualifiedWildcardKind as Star, TableFactor,
+    Expr, Ident, Select, SelectItem, SelectItemQualifiedWildcardKind as Star, TableFactor, Visitor,
     VisitorMut,
 };
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use syntax::qualifiers;
@@ -149,11 +150,46 @@ impl Change<'_, '_> {
     fn policy(&self, policy: &Policy) -> Result<Policy> {
         let mut followed = policy.clone();
         for text in followed.using.iter_mut().chain(&mut followed.check) {
-            *text = self
-                .condition(&parse_expression(text)?, &policy.depends_on)?
-                .to_string();
+            let condition = parse_expression(text)?;
+            *text = match self.condition(&condition, &policy.depends_on) {
+                // A new column, or a new name, may have taken a word that stood alone.
+                Err(error) if error.state == SqlState::FEATURE_NOT_SUPPORTED => {
+                    self.condition(&self.qualified(condition)?, &policy.depends_on)?
+                }
+                followed => followed?,
+            }
+            .to_string();
         }
         Ok(followed)
+    }
+
+    /// Each column gets the name of its relation before its own, where only one such name makes it the same column.
+    fn qualified(&self, mut condition: Expr) -> Result<Expr> {
+        let read = |it: &Expr| (self.d.analyser).columns_read(self.before, self.old, it, true);
+        let wanted = read(&condition)?;
+        let mut relations = RelationNames(BTreeSet::from([self.old.name.clone()]));
+        let _ = syntax::walk::visit(&condition, &mut relations);
+        for number in 0.. {
+            crate::cancel::check()?;
+            if nth_reference(&mut condition, number, |_| {}).is_continue() {
+                break;
+            }
+            let with = |relation: &String| {
+                let (mut tried, mut was_bare) = (condition.clone(), false);
+                let _ = nth_reference(&mut tried, number, |reference| {
+                    if let Expr::Identifier(name) = reference {
+                        let path = vec![quoted_ident(relation), name.clone()];
+                        (*reference, was_bare) = (Expr::CompoundIdentifier(path), true);
+                    }
+                });
+                (was_bare && read(&tried).is_ok_and(|it| it == wanted)).then_some(tried)
+            };
+            let alike = Vec::from_iter(relations.0.iter().filter_map(with));
+            if let Ok([only]) = <[Expr; 1]>::try_from(alike) {
+                condition = only;
+            }
+        }
+        Ok(condition)
     }
 
     fn condition(&self, original: &Expr, relations: &[ObjectId]) -> Result<Expr> {
@@ -163,7 +199,7 @@ impl Change<'_, '_> {
             .analyser
             .columns_read(self.before, self.old, original, true)?;
         let mut condition = original.clone();
-        for column in read.iter().collect::<std::collections::BTreeSet<_>>() {
+        for column in read.iter().collect::<BTreeSet<_>>() {
             self.follow_column(original, &mut condition, *column, &read)?;
         }
         for oid in relations.iter().chain([&self.old.oid]) {
@@ -280,24 +316,49 @@ fn full_name(catalog: &Catalog, relation: ObjectId) -> Option<[String; 2]> {
 }
 
 /// Gives the nth reference to a column another name. `false`: there are not so many.
-fn rename_reference(condition: &mut Expr, mut nth: usize, new: &str) -> bool {
-    let visited = syntax::walk::expressions_mut(condition, |part| {
-        let name = match part {
-            Expr::Identifier(name) => Some(name),
-            Expr::CompoundIdentifier(path) => path.last_mut(),
-            _ => None,
-        };
-        match name {
-            Some(name) if nth == 0 => {
-                *name = quoted_ident(new);
+fn rename_reference(condition: &mut Expr, nth: usize, new: &str) -> bool {
+    let rename = |reference: &mut Expr| match reference {
+        Expr::Identifier(name) => *name = quoted_ident(new),
+        Expr::CompoundIdentifier(path) => {
+            path.pop();
+            path.push(quoted_ident(new));
+        }
+        _ => {}
+    };
+    nth_reference(condition, nth, rename).is_break()
+}
+
+/// Breaks if there is one.
+fn nth_reference(
+    condition: &mut Expr,
+    mut nth: usize,
+    mut change: impl FnMut(&mut Expr),
+) -> ControlFlow<()> {
+    syntax::walk::expressions_mut(condition, |part| {
+        if matches!(part, Expr::Identifier(_) | Expr::CompoundIdentifier(_)) {
+            if nth == 0 {
+                change(part);
                 return ControlFlow::Break(());
             }
-            Some(_) => nth -= 1,
-            None => {}
+            nth -= 1;
         }
         ControlFlow::Continue(())
-    });
-    visited.is_break()
+    })
+}
+
+/// Those by which the tables of a condition go.
+struct RelationNames(BTreeSet<String>);
+
+impl Visitor for RelationNames {
+    type Break = ();
+
+    fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<()> {
+        if let TableFactor::Table { name, alias, .. } = factor {
+            let alias = alias.as_ref().map(|it| ident(&it.name));
+            self.0.extend(alias.or_else(|| object_name(name).pop()));
+        }
+        ControlFlow::Continue(())
+    }
 }
 
 /// Gives a relation another schema or name. Aliases and qualifiers with its old name all get the new one, so they still match.

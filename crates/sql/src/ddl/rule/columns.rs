@@ -175,6 +175,12 @@ impl VisitorMut for Images {
         ControlFlow::Continue(())
     }
 
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
+        let columns = |star: &_| Some(qualified(&image(star)?, &self.0).collect());
+        crate::query::predicates::spread_stars(expr, columns);
+        ControlFlow::Continue(())
+    }
+
     fn pre_visit_select(&mut self, select: &mut ast::Select) -> ControlFlow<Infallible> {
         expand_items(&mut select.projection, &self.0, |star| star.and_then(image));
         ControlFlow::Continue(())

@@ -404,6 +404,11 @@ impl VisitorMut for Images<'_> {
         ControlFlow::Continue(())
     }
 
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
+        crate::query::predicates::spread_stars(expr, |star| self.columns_of(star));
+        ControlFlow::Continue(())
+    }
+
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Error> {
         if let Expr::Function(call) = expr {
             mark_author(&mut call.name, self.source.table.owner);
