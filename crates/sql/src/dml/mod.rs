@@ -41,7 +41,7 @@ pub(crate) mod qualified;
 mod returning;
 pub(crate) mod routing;
 mod row_locks;
-mod row_query;
+pub(crate) mod row_query;
 mod row_values;
 pub(crate) mod rules;
 mod shared_parameters;

@@ -15,7 +15,7 @@ use sqlparser::ast;
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
 
 /// The query beside the row's relations.
-const VALUES: &str = "\u{1}values";
+pub(crate) const VALUES: &str = "\u{1}values";
 
 pub struct RowQuery {
     pub query: AnalyzedQuery,

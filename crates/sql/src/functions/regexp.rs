@@ -412,6 +412,15 @@ fn sql_patterns(d: &mut Definitions<'_>) {
     d.strict("similar_to_escape(text) text", |_, args| {
         text_datum(similar_to(text(args, 0)?, Some('\\'))?)
     });
+    // Dumps of PostgreSQL before 13 have it for SIMILAR TO.
+    d.nullable("similar_escape(text, text) text", |_, args| match args {
+        [Datum::Null, _] => Ok(Datum::Null),
+        [_, Datum::Null] => text_datum(similar_to(text(args, 0)?, Some('\\'))?),
+        _ => text_datum(similar_to(
+            text(args, 0)?,
+            escape_character(text(args, 1)?)?,
+        )?),
+    });
     d.strict("similar_to_escape(text, text) text", |_, args| {
         text_datum(similar_to(
             text(args, 0)?,

@@ -144,9 +144,11 @@ impl Binder<'_> {
         {
             *time = self.coerce(time.clone(), &SqlType::Interval(None), false)?;
         }
+        let mut as_text = None;
         if let ("string_agg", [text, _]) = (call.name.as_str(), arguments.as_mut_slice())
             && CITEXT.is(&text.ty)
         {
+            as_text = Some(text.clone());
             *text = self.coerce(text.clone(), &SqlType::Text, false)?;
         }
         if let Some(preferred) = super::aggregate_types::of_unknown(&call.name) {
@@ -163,6 +165,13 @@ impl Binder<'_> {
             self.sort_list(call.order_by, &inner)?
         };
         let texts = self.text_order();
+        // A key that repeats the argument is the argument, with its cast.
+        if let Some(written) = as_text {
+            let written = written.ordered(texts).expr;
+            for key in order_by.iter_mut().filter(|it| it.expr == written) {
+                key.expr = arguments[0].clone().ordered(texts).expr;
+            }
+        }
         let shown = |sort: &Sort| {
             arguments
                 .iter()

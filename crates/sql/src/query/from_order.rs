@@ -35,6 +35,13 @@ impl Binder<'_> {
                 calls => self.joined_calls(left, before, calls, parent)?,
             };
         }
+        // A join has no system columns, so `xmin` alone may be a variable. That which computes the values of an UPDATE is not the user's.
+        let is_written = |join: &ast::Join| !matches!(&join.relation, ast::TableFactor::Derived { alias: Some(it), .. } if it.name.value == crate::dml::row_query::VALUES);
+        if joins.iter().any(is_written) {
+            left.1
+                .visible
+                .retain(|it| it.attribute != crate::catalog::xmin::XMIN_ATTRIBUTE || !it.hidden);
+        }
         Ok(left)
     }
 
