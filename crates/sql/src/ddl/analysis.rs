@@ -72,7 +72,7 @@ pub trait Analyser: Send + Sync {
     /// The result columns of a query.
     fn query(&self, catalog: &Arc<Catalog>, query: &ast::Query) -> Result<Vec<ResultColumn>>;
 
-    /// The columns that a query uses of the relations that it names, sorted and each as often as it is met; and the rows that it opens.
+    /// The columns that a query uses of the relations that it names, each once; and the rows that it opens.
     fn columns_of_query(
         &self,
         _catalog: &Arc<Catalog>,

@@ -29,8 +29,7 @@ pub(super) async fn create_view(
     let (schema, name) = object_name(d, &create.name)?;
     let (mut query, depends_on) = bind_relations(d, &*create.query)?;
     let found = d.analyser.query(d.catalog, &query)?;
-    let (mut used_columns, opened) = d.analyser.columns_of_query(d.catalog, &query)?;
-    used_columns.dedup();
+    let (used_columns, opened) = d.analyser.columns_of_query(d.catalog, &query)?;
     if !opened.calls.is_empty() {
         visited(d, &mut query, &opened, false)?;
     }

@@ -1,25 +1,22 @@
 //! Keeping the texts of views true when what they name is renamed.
 //!
-//! Relations stand in a view's text with their schemas, so they are found by name. Which of its words mean a certain column
-//! depends on scopes that only the analyser knows. So it is asked, with a catalog in which the column is missing or has two
-//! names.
+//! Relations stand in a view's text with their schemas, so they are found by name. For columns see [`super::sources`].
 
 use super::DdlContext;
 use super::names::{ident, quote_ident};
+use super::sources::{self, Found, PROBE, Source, renamed};
 use super::view::{constraint_of, quoted_ident};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::*;
+use crate::query::Planner;
 use crate::query::later::OpenedCall;
 use crate::query::names::{function_label, object_name, output_name};
 use crate::query::type_names::mentions;
-use sqlparser::ast::{self, Expr, Ident, Query, SelectItem, SetExpr, VisitorMut};
+use sqlparser::ast::{self, Expr, Query, SelectItem, SetExpr, VisitorMut};
 use std::convert::Infallible;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use types::{Error, Result};
-
-/// Stands for a column while the analyser is asked. It is no name of a user's.
-pub(super) const PROBE: &str = "........pg.renamed........";
 
 fn views_over(d: &DdlContext<'_>, relation: ObjectId) -> Vec<Arc<View>> {
     let views = d.catalog.views_over(d.database, relation);
@@ -410,88 +407,15 @@ fn references(
     position: usize,
 ) -> Vec<usize> {
     let catalog = probing(d, view, table.oid, position, true);
-    // How often the column is used as [`PROBE`], and by its own name. The fields of rows are not counted.
-    let uses = |query: &Query| {
-        let (used, _) = d.analyser.columns_of_query(&catalog, query).ok()?;
-        let own = used.iter().filter(|(relation, _)| *relation == table.oid);
-        let as_probe = own.clone().filter(|(_, at)| *at == position).count();
-        Some((as_probe, own.count() - as_probe))
-    };
-    let before = std::cell::LazyCell::new(|| uses(query));
-    // A subquery's own column of that name hides this one, but not the probe.
-    let is_hidden = |probe: &Query| {
-        (*before)
-            .zip(uses(probe))
-            .is_some_and(|(then, now)| now.0 > then.0 && now.1 >= then.1)
-    };
-    let mut found = Vec::new();
-    for number in 0.. {
-        let (probe, count) = renamed(query, &table.columns[position].name, PROBE, &[number]);
-        if number >= count {
-            break;
-        }
-        // GROUP BY may still have the other name.
-        let analysed = d.analyser.query(&catalog, &probe);
-        if !analysed.is_err_and(|error| error.state == types::SqlState::UNDEFINED_COLUMN)
-            && !is_hidden(&probe)
-        {
-            found.push(number);
-        }
-    }
-    found
+    let name = &table.columns[position].name;
+    sources::references(query, name, |query| {
+        found_in(d, &catalog, query, [name, PROBE])
+    })
 }
 
-/// The query with some of the references to `old` renamed, and how many there are. Output columns keep their names.
-fn renamed(query: &Query, old: &str, new: &str, numbers: &[usize]) -> (Query, usize) {
-    let mut renaming = Renaming {
-        old,
-        new,
-        numbers,
-        seen: 0,
-    };
-    let mut query = query.clone();
-    let _ = syntax::walk::visit_mut(&mut query, &mut renaming);
-    (query, renaming.seen)
-}
-
-struct Renaming<'a> {
-    old: &'a str,
-    new: &'a str,
-    numbers: &'a [usize],
-    seen: usize,
-}
-
-impl VisitorMut for Renaming<'_> {
-    type Break = Infallible;
-
-    fn pre_visit_select(&mut self, select: &mut ast::Select) -> ControlFlow<Infallible> {
-        for item in &mut select.projection {
-            if let SelectItem::UnnamedExpr(expr) = item
-                && crate::query::names::key_name(&expr.to_string()) == self.old
-            {
-                *item = SelectItem::ExprWithAlias {
-                    expr: expr.clone(),
-                    alias: quoted_ident(self.old),
-                };
-            }
-        }
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
-        let name: Option<&mut Ident> = match expr {
-            Expr::Identifier(name) => Some(name),
-            Expr::CompoundIdentifier(path) => path.last_mut(),
-            _ => None,
-        };
-        if let Some(name) = name.filter(|name| ident(name) == self.old) {
-            if self.numbers.contains(&self.seen) {
-                *name = quoted_ident(self.new);
-            }
-            self.seen += 1;
-        }
-        ControlFlow::Continue(())
-    }
+fn found_in(d: &DdlContext<'_>, catalog: &Arc<Catalog>, query: &Query, names: [&str; 2]) -> Found {
+    let plan = |planner: &Planner<'_>| planner.query(query, &[]).map(drop);
+    sources::found(d, catalog, |it| names.contains(&it), plan)
 }
 
 /// Has `put` write the relation in which a column of `table` has the name `new`, and writes the views over it. Each must have the plan
@@ -509,7 +433,7 @@ pub(super) async fn rename_column(
         let view = d.lock_view(view.oid).await?;
         let query = syntax::query(&view.query)?;
         let numbers = references(d, &view, &query, table, position);
-        let before = columns_read(d, &view)?;
+        let before = columns_read(d, &view, [old, new])?;
         views.push((
             view,
             (!numbers.is_empty()).then(|| renamed(&query, old, new, &numbers).0),
@@ -524,7 +448,7 @@ pub(super) async fn rename_column(
     }
     for (view, _, before) in views {
         let view = d.lock_view(view.oid).await?;
-        if !columns_read(d, &view).is_ok_and(|now| now == before) {
+        if !columns_read(d, &view, [old, new]).is_ok_and(|now| now == before) {
             return Err(Error::unsupported(format!(
                 "renaming a column in the way that view \"{}\" uses it",
                 view.name
@@ -535,8 +459,13 @@ pub(super) async fn rename_column(
     Ok(())
 }
 
-fn columns_read(d: &DdlContext<'_>, view: &View) -> Result<Vec<Option<usize>>> {
-    let catalog = as_seen_by(d, view, |_| {});
-    d.analyser
-        .column_places(&catalog, &*syntax::query(&view.query)?)
+/// The places of all columns, and where these names are found.
+fn columns_read(
+    d: &DdlContext<'_>,
+    view: &View,
+    names: [&str; 2],
+) -> Result<(Vec<Option<usize>>, Vec<Source>)> {
+    let (catalog, query) = (as_seen_by(d, view, |_| {}), syntax::query(&view.query)?);
+    let places = d.analyser.column_places(&catalog, &query)?;
+    Ok((places, found_in(d, &catalog, &query, names).0))
 }

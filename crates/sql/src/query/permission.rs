@@ -273,7 +273,7 @@ impl<'a> Planner<'a> {
         bound.ok().map(|_| binder.into_declared())
     }
 
-    /// The columns that a query uses of the relations that it names, sorted, each as often as the binder comes by it, and without system columns; and the rows that it opens.
+    /// The columns that a query uses of the relations that it names, each once and without system columns; and the rows that it opens.
     pub(crate) fn columns_of_query(
         &self,
         query: &ast::Query,
@@ -285,6 +285,7 @@ impl<'a> Planner<'a> {
         binder.surrounded(|binder| binder.query(query, None))?;
         let mut used = binder.permission.noted;
         used.sort_unstable();
+        used.dedup();
         used.retain(|(relation, at)| {
             self.catalog
                 .table(*relation)
@@ -329,12 +330,12 @@ impl<'p> Binder<'p> {
         self.in_view.is_some() || !self.permission.in_policies.is_empty()
     }
 
-    /// Leaves out the names in other texts that are bound along with the body.
+    /// Leaves out the names in other texts that are bound along with the stored one.
     pub(super) fn note_name_of_body(&self, written: &ast::Expr, value: &Expr) {
         let around = &self.planner.surrounding;
         if let Some(names) = around.names
             && let Some(name) = last_name(written)
-            && around.variables.is_some_and(|it| it.within.len() == 1)
+            && around.variables.is_none_or(|it| it.within.len() == 1)
             && !self.is_in_view_or_policy()
         {
             names.lock().push((super::names::fold(name), value.clone()));

@@ -39,7 +39,7 @@ pub struct Surrounding<'a> {
     pub variables: Option<&'a crate::routines::Variables>,
     /// Where calls of routines are noted.
     pub calls: Option<&'a parking_lot::Mutex<crate::routines::PlannedCalls>>,
-    /// Where the names in a routine's body are noted, each with what it stands for.
+    /// Where the names in a stored text are noted, each with what it stands for.
     pub names: Option<&'a parking_lot::Mutex<Vec<(String, datafusion::logical_expr::Expr)>>>,
     /// Where the types of its expressions are noted.
     pub expression_types: Option<&'a crate::pg_catalog::extension_names::ExpressionTypes>,

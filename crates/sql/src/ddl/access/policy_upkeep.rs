@@ -1,21 +1,25 @@
 //! Keeps policies true when what they name is renamed, changed or dropped.
 //!
 //! It runs after every definition and compares the catalog before with the one after, so no statement can forget it. A
-//! condition gets the new names, and must then use the same columns as before, if need be with their relations' names. If it does not, the statement is refused, or,
+//! condition gets the new names, and must then use the same columns of the same items as before ([`sources`]), if need be with those items' names.
+//! If it does not, the statement is refused, or,
 //! with CASCADE, the policy is dropped.
 
 use crate::access::policy::Policy;
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::*;
+use crate::catalog::row_types::DERIVED_ID_STEP;
 use crate::ddl::context::DdlContext;
 use crate::ddl::names::ident;
 use crate::ddl::parse_expression;
+use crate::ddl::sources::{self, Found, PROBE};
 use crate::ddl::view::quoted_ident;
+use crate::dml::permission::target_item;
 use crate::pg_catalog::relations::schema_name;
 use crate::query::names::object_name;
-use crate::query::permission::ColumnId;
+use crate::query::permission::{ColumnId, Noting};
 use sqlparser::ast::{
-    Expr, Ident, Select, SelectItem, SelectItemQualifiedWildcardKind as Star, TableFactor, Visitor,
+    Expr, Ident, Select, SelectItem, SelectItemQualifiedWildcardKind as Star, TableFactor,
     VisitorMut,
 };
 use std::collections::BTreeSet;
@@ -23,9 +27,6 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use syntax::qualifiers;
 use types::{Error, Result, SqlState};
-
-/// A second name of a column while the analyser is asked which words mean it.
-const PROBE: &str = "........pg.probed........";
 
 pub(crate) async fn follow_changes(d: &mut DdlContext<'_>) -> Result<()> {
     let before = Arc::clone(&d.statement.catalog);
@@ -35,8 +36,11 @@ pub(crate) async fn follow_changes(d: &mut DdlContext<'_>) -> Result<()> {
         return Ok(());
     }
     // Which types, functions and schemas a policy names is not kept.
-    let concerns_all = (changed.iter())
-        .any(|oid| before.relation(*oid).is_none() || before.is_named_in_texts(*oid));
+    let is_in_reach = |oid: &ObjectId| {
+        before.relation(*oid).is_none() || may_be_opened(&before, d.database, *oid)
+    };
+    let concerns_all =
+        before.tables_with_policies(d.database).next().is_some() && changed.iter().any(is_in_reach);
     let changes_types = changed.iter().any(|oid| before.named_type(*oid).is_some());
     let tables: Vec<Arc<Table>> = before.tables_with_policies(d.database).cloned().collect();
     for old in tables {
@@ -60,6 +64,7 @@ pub(crate) async fn follow_changes(d: &mut DdlContext<'_>) -> Result<()> {
                 before: &before,
                 old: &old,
                 new: &table,
+                changed: &changed,
             }
             .policy(policy);
             if followed.as_ref() == Ok(policy) {
@@ -108,6 +113,14 @@ pub(crate) fn follow_name(
     Ok(())
 }
 
+/// Whether a condition can have the fields of a relation's rows without reading it.
+fn may_be_opened(catalog: &Catalog, database: ObjectId, relation: ObjectId) -> bool {
+    let is_row = |it: ObjectId| it > DERIVED_ID_STEP && it % DERIVED_ID_STEP == relation;
+    catalog.is_named_in_texts(relation)
+        || catalog.may_be_column_type(relation)
+        || catalog.routines(database).any(|it| it.types().any(is_row))
+}
+
 /// Whether an object was there before, and has changed in a way that a condition could notice.
 fn differs(before: &Catalog, after: &Catalog, oid: ObjectId) -> bool {
     let Some(old) = before.object(oid) else {
@@ -144,6 +157,7 @@ struct Change<'a, 'b> {
     before: &'a Arc<Catalog>,
     old: &'a Table,
     new: &'a Table,
+    changed: &'a [ObjectId],
 }
 
 impl Change<'_, '_> {
@@ -163,30 +177,40 @@ impl Change<'_, '_> {
         Ok(followed)
     }
 
-    /// Each column gets the name of its relation before its own, where only one such name makes it the same column.
+    fn found(
+        &self,
+        catalog: &Arc<Catalog>,
+        table: &Table,
+        condition: &Expr,
+        wanted: impl Fn(&str) -> bool,
+    ) -> Found {
+        let from = [target_item(catalog, table, &table.name)];
+        sources::found(self.d, catalog, wanted, |planner| {
+            (planner.columns_read(&from, Some(condition), &[], Noting::Named, &[])).map(drop)
+        })
+    }
+
+    /// Each column gets the name of its item before its own.
     fn qualified(&self, mut condition: Expr) -> Result<Expr> {
-        let read = |it: &Expr| (self.d.analyser).columns_read(self.before, self.old, it, true);
-        let wanted = read(&condition)?;
-        let mut relations = RelationNames(BTreeSet::from([self.old.name.clone()]));
-        let _ = syntax::walk::visit(&condition, &mut relations);
+        let found = |it: &Expr| self.found(self.before, self.old, it, |_| true);
+        let wanted = found(&condition);
+        let items = wanted.0.iter().flatten().filter_map(|it| it.0.as_deref());
+        // The planner numbers the items that share a name.
+        let items = BTreeSet::from_iter(items.map(|it| it.rsplit_once('#').map_or(it, |it| it.0)));
         for number in 0.. {
             crate::cancel::check()?;
-            if nth_reference(&mut condition, number, |_| {}).is_continue() {
+            if nth_bare_name(&mut condition, number, |_| {}).is_continue() {
                 break;
             }
-            let with = |relation: &String| {
-                let (mut tried, mut was_bare) = (condition.clone(), false);
-                let _ = nth_reference(&mut tried, number, |reference| {
-                    if let Expr::Identifier(name) = reference {
-                        let path = vec![quoted_ident(relation), name.clone()];
-                        (*reference, was_bare) = (Expr::CompoundIdentifier(path), true);
-                    }
+            let with = |item: &&str| {
+                let mut tried = condition.clone();
+                let _ = nth_bare_name(&mut tried, number, |path| {
+                    path.insert(0, quoted_ident(item))
                 });
-                (was_bare && read(&tried).is_ok_and(|it| it == wanted)).then_some(tried)
+                (tried != condition && found(&tried) == wanted).then_some(tried)
             };
-            let alike = Vec::from_iter(relations.0.iter().filter_map(with));
-            if let Ok([only]) = <[Expr; 1]>::try_from(alike) {
-                condition = only;
+            if let Some(longer) = items.iter().find_map(with) {
+                condition = longer;
             }
         }
         Ok(condition)
@@ -194,30 +218,44 @@ impl Change<'_, '_> {
 
     fn condition(&self, original: &Expr, relations: &[ObjectId]) -> Result<Expr> {
         let after = &*self.d.catalog;
-        let read = self
-            .d
-            .analyser
-            .columns_read(self.before, self.old, original, true)?;
+        let read = (self.d.analyser).columns_read(self.before, self.old, original, true)?;
         let mut condition = original.clone();
-        for column in read.iter().collect::<BTreeSet<_>>() {
-            self.follow_column(original, &mut condition, *column, &read)?;
+        for (old, new) in
+            (self.changed.iter()).filter_map(|it| self.before.table(*it).zip(after.table(*it)))
+        {
+            for (position, (then, now)) in old.columns.iter().zip(&new.columns).enumerate() {
+                if !then.dropped
+                    && (now.dropped
+                        || then.name != now.name
+                        || then.sql_type.oid() != now.sql_type.oid())
+                {
+                    let is_read = read.contains(&(old.oid, position));
+                    self.follow_column(&mut condition, old, [then, now], is_read)?;
+                }
+            }
         }
+        let mut is_moved = false;
         for oid in relations.iter().chain([&self.old.oid]) {
             if let (Some(old), Some(new)) = (full_name(self.before, *oid), full_name(after, *oid))
                 && old != new
             {
                 let _ = syntax::walk::visit_mut(&mut condition, &mut Moved { old, new });
+                is_moved = true;
             }
         }
-        let now = self
-            .d
-            .analyser
-            .columns_read(after, self.new, &condition, true);
+        let now = (self.d.analyser).columns_read(after, self.new, &condition, true);
         crate::cancel::check()?;
+        // Items are told by their names. A statement that changes those changes no column.
+        let has_same_sources = || {
+            is_moved
+                || self.found(self.before, self.old, original, |_| true)
+                    == self.found(after, self.new, &condition, |_| true)
+        };
         if now.is_ok_and(|now| {
             read.iter()
                 .all(|column| count(&now, *column) >= count(&read, *column))
-        }) {
+        }) && has_same_sources()
+        {
             return Ok(condition);
         }
         Err(match self.dropped() {
@@ -246,19 +284,26 @@ impl Change<'_, '_> {
         Some(before.lesser_described(&[], lesser))
     }
 
+    /// `is_read`: the condition reads it of its table, perhaps without a word for it.
     fn follow_column(
         &self,
-        original: &Expr,
         condition: &mut Expr,
-        column: ColumnId,
-        read: &[ColumnId],
+        table: &Table,
+        [old, new]: [&Column; 2],
+        is_read: bool,
     ) -> Result<()> {
-        let (Some(table), Some(now)) =
-            (self.before.table(column.0), self.d.catalog.table(column.0))
-        else {
+        let probing = std::cell::LazyCell::new(|| {
+            let (mut probing, mut table) = ((**self.before).clone(), table.clone());
+            table.columns.push(Column::new(PROBE, old.sql_type.clone()));
+            probing.put(Descriptor::Table(table));
+            Arc::new(probing)
+        });
+        let is_wanted = |name: &str| name == old.name || name == PROBE;
+        let beside_twin = |it: &Expr| self.found(&probing, self.old, it, is_wanted);
+        let numbers = sources::references(condition, &old.name, beside_twin);
+        if numbers.is_empty() && !is_read {
             return Ok(());
-        };
-        let (old, new) = (&table.columns[column.1], &now.columns[column.1]);
+        }
         if new.dropped {
             return Err(needed(&format!(
                 "column {} of table {}",
@@ -271,25 +316,8 @@ impl Change<'_, '_> {
                 "cannot alter type of a column used in a policy definition",
             ));
         }
-        if old.name == new.name {
-            return Ok(());
-        }
-        let (mut probing, mut table) = ((**self.before).clone(), (**table).clone());
-        table.columns.push(Column::new(PROBE, old.sql_type.clone()));
-        probing.put(Descriptor::Table(table));
-        let probing = Arc::new(probing);
-        for number in 0.. {
-            let mut probe = original.clone();
-            if !rename_reference(&mut probe, number, PROBE) {
-                break;
-            }
-            let found = self
-                .d
-                .analyser
-                .columns_read(&probing, self.old, &probe, true);
-            if found.is_ok_and(|found| count(&found, column) < count(read, column)) {
-                rename_reference(condition, number, &new.name);
-            }
+        if !numbers.is_empty() {
+            *condition = sources::renamed(condition, &old.name, &new.name, &numbers).0;
         }
         Ok(())
     }
@@ -315,50 +343,28 @@ fn full_name(catalog: &Catalog, relation: ObjectId) -> Option<[String; 2]> {
     ])
 }
 
-/// Gives the nth reference to a column another name. `false`: there are not so many.
-fn rename_reference(condition: &mut Expr, nth: usize, new: &str) -> bool {
-    let rename = |reference: &mut Expr| match reference {
-        Expr::Identifier(name) => *name = quoted_ident(new),
-        Expr::CompoundIdentifier(path) => {
-            path.pop();
-            path.push(quoted_ident(new));
-        }
-        _ => {}
-    };
-    nth_reference(condition, nth, rename).is_break()
-}
-
-/// Breaks if there is one.
-fn nth_reference(
+/// Lets the path of a reference be changed if it is one name. Breaks if there are so many references, with longer ones.
+fn nth_bare_name(
     condition: &mut Expr,
     mut nth: usize,
-    mut change: impl FnMut(&mut Expr),
+    change: impl Fn(&mut Vec<Ident>),
 ) -> ControlFlow<()> {
-    syntax::walk::expressions_mut(condition, |part| {
-        if matches!(part, Expr::Identifier(_) | Expr::CompoundIdentifier(_)) {
-            if nth == 0 {
-                change(part);
-                return ControlFlow::Break(());
-            }
+    syntax::walk::expressions_mut(condition, |part| match part {
+        Expr::Identifier(_) | Expr::CompoundIdentifier(_) if nth > 0 => {
             nth -= 1;
+            ControlFlow::Continue(())
         }
-        ControlFlow::Continue(())
+        Expr::Identifier(name) => {
+            let mut path = vec![name.clone()];
+            change(&mut path);
+            if path.len() > 1 {
+                *part = Expr::CompoundIdentifier(path);
+            }
+            ControlFlow::Break(())
+        }
+        Expr::CompoundIdentifier(_) => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
     })
-}
-
-/// Those by which the tables of a condition go.
-struct RelationNames(BTreeSet<String>);
-
-impl Visitor for RelationNames {
-    type Break = ();
-
-    fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<()> {
-        if let TableFactor::Table { name, alias, .. } = factor {
-            let alias = alias.as_ref().map(|it| ident(&it.name));
-            self.0.extend(alias.or_else(|| object_name(name).pop()));
-        }
-        ControlFlow::Continue(())
-    }
 }
 
 /// Gives a relation another schema or name. Aliases and qualifiers with its old name all get the new one, so they still match.

@@ -1,9 +1,7 @@
 //! The columns that a RETURN or BEGIN ATOMIC body uses: it follows their renaming, goes with them, and keeps them from getting another type.
 //!
-//! Only the planner knows which words mean a column. So the column gets a twin that is called [`PROBE`], and each word in turn is
-//! replaced by that name. The word means the column if the planner misses the name without the twin, and with it finds all names in the
-//! relations in which it found them before. The same comparison checks the new text after a renaming. Where that fails, the
-//! column keeps its old name as an alias (`body_aliases`), and the other words are qualified.
+//! [`sources`] finds the words that mean it, and checks the new text after a renaming. Where that fails, the column keeps its old name
+//! as an alias (`body_aliases`), and the other words are qualified.
 
 use super::body_aliases::{self, Item, with_aliases};
 use super::create::check_body;
@@ -15,11 +13,10 @@ use crate::catalog::routines::{Language, Routine};
 use crate::catalog::row_types::row_type_oid;
 use crate::ddl::drop::Plan;
 use crate::ddl::rule::columns::width;
-use crate::ddl::view_text::PROBE;
+use crate::ddl::sources::{self, Found, PROBE, Source};
 use crate::ddl::{DdlContext, quote_ident};
+use crate::query::Planner;
 use crate::query::type_names::mentions;
-use datafusion::logical_expr::Expr;
-use parking_lot::Mutex;
 use sqlparser::ast;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -117,38 +114,15 @@ fn refuse_new_type(
     Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message).detail(detail))
 }
 
-/// The FROM item in which a name was found, and whether that is of an outer query. `None`: it is a parameter.
-type Source = Option<(Option<String>, bool)>;
-
 /// Plans a body. Returns where these names were found, each time that the planner came by one, and what has stopped it.
 pub(super) fn plan(
     d: &DdlContext<'_>,
     catalog: &Arc<Catalog>,
     routine: &Routine,
     names: &[&str],
-) -> (Vec<Source>, Option<Error>) {
-    let met = Mutex::new(Vec::new());
-    let planned = d.analyser.planner_for(catalog).and_then(|mut planner| {
-        planner.surrounding.is_stored = true;
-        planner.surrounding.names = Some(&met);
-        check_body(&planner, &Arc::new(routine.clone()))
-    });
-    let source = |(_, value): (String, Expr)| {
-        let column = match &value {
-            Expr::OuterReferenceColumn(_, column) => column,
-            other if other.contains_outer() => return Some((None, true)),
-            other => other.column_refs().into_iter().min()?,
-        };
-        Some((
-            column.relation.as_ref().map(ToString::to_string),
-            value.contains_outer(),
-        ))
-    };
-    let wanted = met
-        .into_inner()
-        .into_iter()
-        .filter(|(name, _)| names.contains(&name.as_str()));
-    (wanted.map(source).collect(), planned.err())
+) -> Found {
+    let plan = |planner: &Planner<'_>| check_body(planner, &Arc::new(routine.clone()));
+    sources::found(d, catalog, |it| names.contains(&it), plan)
 }
 
 async fn rename(d: &mut DdlContext<'_>, column: &Wanted<'_>, new: &str) -> Result<()> {

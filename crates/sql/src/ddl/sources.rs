@@ -1,0 +1,153 @@
+//! Where the names of a stored text are found. Two texts, or one in two catalogs, mean the same if they find them in the same items.
+//!
+//! Only the planner knows the scopes. To learn which words mean a column, the column gets a twin that is called [`PROBE`], and each word
+//! in turn is replaced by that name: it means the column if the twin is found where the word was.
+
+use super::DdlContext;
+use super::names::ident;
+use super::view::quoted_ident;
+use crate::catalog::Catalog;
+use crate::query::Planner;
+use datafusion::common::Column;
+use datafusion::logical_expr::Expr as Value;
+use parking_lot::Mutex;
+use sqlparser::ast::{self, Expr, Ident, SelectItem, VisitMut, VisitorMut};
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use types::{Error, Result, SqlState};
+
+/// Stands for a column while the planner is asked. It is no name of a user's.
+pub(super) const PROBE: &str = "........pg.renamed........";
+
+/// The FROM item in which a name was found, and whether that is of an outer query. `None`: it is a parameter.
+pub(super) type Source = Option<(Option<String>, bool)>;
+
+/// The sources of names, each time that the planner came by one, and what has stopped it.
+pub(super) type Found = (Vec<Source>, Option<Error>);
+
+/// Has `plan` plan a stored text, and notes the names that are `wanted`.
+pub(super) fn found(
+    d: &DdlContext<'_>,
+    catalog: &Arc<Catalog>,
+    wanted: impl Fn(&str) -> bool,
+    plan: impl FnOnce(&Planner<'_>) -> Result<()>,
+) -> Found {
+    let met = Mutex::new(Vec::new());
+    let planned = d.analyser.planner_for(catalog).and_then(|mut planner| {
+        planner.surrounding.is_stored = true;
+        planner.surrounding.names = Some(&met);
+        plan(&planner)
+    });
+    let met = met
+        .into_inner()
+        .into_iter()
+        .filter(|(name, _)| wanted(name));
+    (
+        met.map(|(_, value)| source(&value)).collect(),
+        planned.err(),
+    )
+}
+
+fn source(value: &Value) -> Source {
+    let columns = match value {
+        Value::OuterReferenceColumn(_, column) => BTreeSet::from([column]),
+        other if other.contains_outer() => return Some((None, true)),
+        other => other.column_refs().into_iter().collect(),
+    };
+    let item = match Vec::from_iter(columns)[..] {
+        [] => return None,
+        [
+            Column {
+                relation: Some(relation),
+                ..
+            },
+        ] => Some(relation.to_string()),
+        // A function that takes values from its left has its name before the numbers of its columns.
+        [column] => column
+            .name
+            .rsplit_once('.')
+            .map(|(item, _)| item.to_owned()),
+        // What a full join has merged is of neither side.
+        _ => None,
+    };
+    Some((item, value.contains_outer()))
+}
+
+/// Which of the references with a column's name mean that column, as their numbers in the text. `beside_twin` plans a text
+/// in a catalog that has the twin, and notes both names.
+pub(super) fn references<T: VisitMut + Clone>(
+    text: &T,
+    name: &str,
+    beside_twin: impl Fn(&T) -> Found,
+) -> Vec<usize> {
+    let (unchanged, count) = renamed(text, name, PROBE, &[]);
+    let before = std::cell::LazyCell::new(|| beside_twin(&unchanged).0);
+    let means_it = |number: &usize| match beside_twin(&renamed(text, name, PROBE, &[*number]).0) {
+        (sources, None) => sources == *before,
+        // GROUP BY, for one, may still have the other name.
+        (sources, Some(error)) => {
+            error.state != SqlState::UNDEFINED_COLUMN && before.starts_with(&sources)
+        }
+    };
+    (0..count).filter(means_it).collect()
+}
+
+/// The text with some of the references to `old` renamed, and how many there are. Output columns keep their names.
+pub(super) fn renamed<T: VisitMut + Clone>(
+    text: &T,
+    old: &str,
+    new: &str,
+    numbers: &[usize],
+) -> (T, usize) {
+    let mut renaming = Renaming {
+        old,
+        new,
+        numbers,
+        seen: 0,
+    };
+    let mut text = text.clone();
+    let _ = syntax::walk::visit_mut(&mut text, &mut renaming);
+    (text, renaming.seen)
+}
+
+struct Renaming<'a> {
+    old: &'a str,
+    new: &'a str,
+    numbers: &'a [usize],
+    seen: usize,
+}
+
+impl VisitorMut for Renaming<'_> {
+    type Break = Infallible;
+
+    fn pre_visit_select(&mut self, select: &mut ast::Select) -> ControlFlow<Infallible> {
+        for item in &mut select.projection {
+            if let SelectItem::UnnamedExpr(expr) = item
+                && crate::query::names::key_name(&expr.to_string()) == self.old
+            {
+                *item = SelectItem::ExprWithAlias {
+                    expr: expr.clone(),
+                    alias: quoted_ident(self.old),
+                };
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Infallible> {
+        let name: Option<&mut Ident> = match expr {
+            Expr::Identifier(name) => Some(name),
+            Expr::CompoundIdentifier(path) => path.last_mut(),
+            _ => None,
+        };
+        if let Some(name) = name.filter(|name| ident(name) == self.old) {
+            if self.numbers.contains(&self.seen) {
+                *name = quoted_ident(self.new);
+            }
+            self.seen += 1;
+        }
+        ControlFlow::Continue(())
+    }
+}
