@@ -244,21 +244,7 @@ pub(super) fn broken_definition(
     columns: &[(Arc<Table>, usize)],
 ) -> Result<Option<String>> {
     for view in before.views(d.database) {
-        // The same statement may have dropped it, or changed names in it.
-        let Some(now) = d.catalog.stored_query(view.oid) else {
-            continue;
-        };
-        let types = |catalog, text: &str| {
-            let query = syntax::query(text).ok()?;
-            let columns = d.analyser.query(catalog, &query).ok()?;
-            Some(
-                columns
-                    .iter()
-                    .map(|column| column.sql_type.oid())
-                    .collect::<Vec<_>>(),
-            )
-        };
-        if types(before, &view.query) != types(d.catalog, &now.query) {
+        if super::sources::has_other_meaning(d, before, view) {
             return Ok(Some(format!("view \"{}\"", view.name)));
         }
     }

@@ -95,7 +95,7 @@ mod sequence;
 mod set_schema;
 mod sharding;
 pub(crate) mod short_names;
-mod sources;
+pub(crate) mod sources;
 mod system_settings;
 mod table_change;
 pub(crate) mod temporary;

@@ -7,7 +7,10 @@ use super::DdlContext;
 use super::names::ident;
 use super::view::quoted_ident;
 use crate::catalog::Catalog;
+use crate::catalog::descriptor::{ObjectId, View};
+use crate::catalog::routines::Routine;
 use crate::query::Planner;
+use crate::query::type_names::mentions;
 use datafusion::common::Column;
 use datafusion::logical_expr::Expr as Value;
 use parking_lot::Mutex;
@@ -56,23 +59,59 @@ fn source(value: &Value) -> Source {
         other if other.contains_outer() => return Some((None, true)),
         other => other.column_refs().into_iter().collect(),
     };
-    let item = match Vec::from_iter(columns)[..] {
-        [] => return None,
-        [
-            Column {
-                relation: Some(relation),
-                ..
-            },
-        ] => Some(relation.to_string()),
+    let item = |column: &Column| match &column.relation {
+        Some(relation) => Some(relation.to_string()),
         // A function that takes values from its left has its name before the numbers of its columns.
-        [column] => column
-            .name
-            .rsplit_once('.')
-            .map(|(item, _)| item.to_owned()),
-        // What a full join has merged is of neither side.
-        _ => None,
+        None => Some(column.name.rsplit_once('.')?.0.to_owned()),
     };
-    Some((item, value.contains_outer()))
+    let mut items = BTreeSet::from_iter(columns.into_iter().map(item));
+    // What a full join has merged is of neither side.
+    let only = items.pop_first()?.filter(|_| items.is_empty());
+    Some((only, value.contains_outer()))
+}
+
+/// Whether CREATE OR REPLACE has given the column of a function another name, which it may if there is only one.
+pub(super) fn has_other_outputs(before: &Catalog, after: &Catalog, routine: ObjectId) -> bool {
+    let names = |it: &Routine| Vec::from_iter(it.outputs().map(|(_, it)| it.name.clone()));
+    (before.routine(routine).zip(after.routine(routine)))
+        .is_some_and(|(old, new)| names(old) != names(new))
+}
+
+/// Whether a view has other types than it had `before`, or finds a name elsewhere.
+pub(super) fn has_other_meaning(d: &DdlContext<'_>, before: &Arc<Catalog>, view: &View) -> bool {
+    let meaning = |catalog, text: &str| {
+        let mut types = None;
+        let plan = |planner: &Planner<'_>| {
+            let columns = planner.query(&*syntax::query(text)?, &[])?.columns;
+            types = Some(Vec::from_iter(columns.iter().map(|it| it.sql_type.oid())));
+            Ok(())
+        };
+        let (sources, _) = found(d, catalog, |_| true, plan);
+        types.map(|types| (types, sources))
+    };
+    // The same statement may have dropped it, or changed names in it.
+    let now = d.catalog.stored_query(view.oid);
+    now.is_some_and(|now| meaning(before, &view.query) != meaning(d.catalog, &now.query))
+}
+
+/// After any definition: no view takes a name for another since the column of a function has got a new one.
+pub(crate) fn check_outputs(d: &DdlContext<'_>) -> Result<()> {
+    let before = &d.statement.catalog;
+    let changed = d.changed_since(before).into_iter();
+    for routine in changed.filter(|it| has_other_outputs(before, d.catalog, *it)) {
+        let mut callers = before
+            .views(d.database)
+            .filter(|it| mentions(&it.query, routine));
+        if let Some(view) = callers.find(|it| has_other_meaning(d, before, it)) {
+            let what = format!(
+                "another name for a function's column that view \"{}\" uses",
+                view.name
+            );
+            return Err(Error::unsupported(what)
+                .hint("Drop the view, replace the function, and create the view again."));
+        }
+    }
+    Ok(())
 }
 
 /// Which of the references with a column's name mean that column, as their numbers in the text. `beside_twin` plans a text

@@ -477,7 +477,7 @@ impl Binder<'_> {
                 match scalar {
                     Some(found) => Ok(found.value),
                     None => {
-                        let relation = self.starred(name, site)?;
+                        let relation = self.starred_row(name, site)?;
                         self.whole_row(relation)
                     }
                 }

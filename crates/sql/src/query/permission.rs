@@ -180,6 +180,10 @@ impl<'p> Permission<'p> {
         Ok(())
     }
 
+    pub fn notes_for_definition(&self) -> bool {
+        matches!(self.noting, Noting::Named)
+    }
+
     /// Whether the value has a column that the role may not read.
     pub fn refuses(&self, value: &Expr) -> bool {
         let mut refused = self
@@ -194,9 +198,14 @@ impl<'p> Permission<'p> {
         if self.watched.is_empty() {
             return Ok(());
         }
-        let is_column =
-            |part: &Expr| matches!(part, Expr::Column(_) | Expr::OuterReferenceColumn(..));
-        for part in super::subexpressions::collect(std::iter::once(expr), is_column) {
+        // A definition with a whole row needs no single column of it. The fields of `ROW(…)` have been met by themselves.
+        let is_wanted = |part: &Expr| match part {
+            Expr::ScalarFunction(call) => {
+                self.notes_for_definition() && matches!(call.name(), "record of" | "record or null")
+            }
+            _ => matches!(part, Expr::Column(_) | Expr::OuterReferenceColumn(..)),
+        };
+        for part in super::subexpressions::collect(std::iter::once(expr), is_wanted) {
             let (Expr::Column(column) | Expr::OuterReferenceColumn(_, column)) = part else {
                 continue;
             };
@@ -375,10 +384,18 @@ impl<'p> Binder<'p> {
         )))
     }
 
-    /// Binds something that will be bound again. Its columns are noted then.
+    /// Binds something that will be bound again. Its columns and names are noted then.
     pub(super) fn on_trial<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
         let (noted, places) = (self.permission.noted.len(), self.permission.places.len());
+        let names = self
+            .planner
+            .surrounding
+            .names
+            .map(|it| (it, it.lock().len()));
         let bound = bind(self);
+        if let Some((names, count)) = names {
+            names.lock().truncate(count);
+        }
         self.permission.noted.truncate(noted);
         self.permission.places.truncate(places);
         bound

@@ -242,21 +242,37 @@ impl Binder<'_> {
 
     /// The relation that `name.*` means. All its columns are used by that.
     pub(super) fn starred(&mut self, name: &ast::ObjectName, site: &Site<'_>) -> Result<Relation> {
+        let found = Self::relation_of_star(name, site)?;
+        self.permission.uses_row(&found)?;
+        Ok(found)
+    }
+
+    /// The same where it is one value.
+    pub(super) fn starred_row(
+        &mut self,
+        name: &ast::ObjectName,
+        site: &Site<'_>,
+    ) -> Result<Relation> {
+        match self.permission.notes_for_definition() {
+            true => Self::relation_of_star(name, site),
+            false => self.starred(name, site),
+        }
+    }
+
+    fn relation_of_star(name: &ast::ObjectName, site: &Site<'_>) -> Result<Relation> {
         let names = object_name(name);
         let found = match names.as_slice() {
             [relation] => site.scope.relation(None, relation),
             [schema, relation] => site.scope.relation(Some(schema), relation),
             _ => return Err(Error::syntax("improper qualified name")),
         };
-        let found = found.ok_or_else(|| {
+        found.ok_or_else(|| {
             let message = format!(
                 "missing FROM-clause entry for table \"{}\"",
                 names.join(".")
             );
             Error::new(SqlState::UNDEFINED_TABLE, message)
-        })?;
-        self.permission.uses_row(&found)?;
-        Ok(found)
+        })
     }
 
     /// What `t.*` or `(r).*` stands for in a list; `None` for other expressions.

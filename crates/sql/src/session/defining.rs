@@ -189,5 +189,6 @@ async fn completed(d: &mut DdlContext<'_>) -> Result<Footprint> {
     ddl::extension::members::check(d)?;
     ddl::access::follow_changes(d).await?;
     ddl::row_type_columns::check_fields(d)?;
+    ddl::sources::check_outputs(d)?;
     Footprint::locked(d).await
 }

@@ -12,7 +12,7 @@ use crate::catalog::row_types::DERIVED_ID_STEP;
 use crate::ddl::context::DdlContext;
 use crate::ddl::names::ident;
 use crate::ddl::parse_expression;
-use crate::ddl::sources::{self, Found, PROBE};
+use crate::ddl::sources::{self, Found, PROBE, has_other_outputs};
 use crate::ddl::view::quoted_ident;
 use crate::dml::permission::target_item;
 use crate::pg_catalog::relations::schema_name;
@@ -22,7 +22,7 @@ use sqlparser::ast::{
     Expr, Ident, Select, SelectItem, SelectItemQualifiedWildcardKind as Star, TableFactor,
     VisitorMut,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use syntax::qualifiers;
@@ -149,6 +149,7 @@ fn differs(before: &Catalog, after: &Catalog, oid: ObjectId) -> bool {
         || before.extensions(oid).len() > after.extensions(oid).len()
         || before.column_names(oid) != after.column_names(oid)
         || types(before) != types(after)
+        || has_other_outputs(before, after, oid)
 }
 
 /// A statement's effect on the policies of one table.
@@ -219,7 +220,8 @@ impl Change<'_, '_> {
     fn condition(&self, original: &Expr, relations: &[ObjectId]) -> Result<Expr> {
         let after = &*self.d.catalog;
         let read = (self.d.analyser).columns_read(self.before, self.old, original, true)?;
-        let mut condition = original.clone();
+        // Partitions and children have their columns renamed together.
+        let mut renamed: BTreeMap<[&str; 2], Vec<usize>> = BTreeMap::new();
         for (old, new) in
             (self.changed.iter()).filter_map(|it| self.before.table(*it).zip(after.table(*it)))
         {
@@ -230,9 +232,17 @@ impl Change<'_, '_> {
                         || then.sql_type.oid() != now.sql_type.oid())
                 {
                     let is_read = read.contains(&(old.oid, position));
-                    self.follow_column(&mut condition, old, [then, now], is_read)?;
+                    let numbers = self.references(original, old, [then, now], is_read)?;
+                    renamed
+                        .entry([&then.name, &now.name])
+                        .or_default()
+                        .extend(numbers);
                 }
             }
+        }
+        let mut condition = original.clone();
+        for ([old, new], numbers) in renamed.iter().filter(|(_, it)| !it.is_empty()) {
+            condition = sources::renamed(&condition, old, new, numbers).0;
         }
         let mut is_moved = false;
         for oid in relations.iter().chain([&self.old.oid]) {
@@ -245,9 +255,12 @@ impl Change<'_, '_> {
         }
         let now = (self.d.analyser).columns_read(after, self.new, &condition, true);
         crate::cancel::check()?;
-        // Items are told by their names. A statement that changes those changes no column.
+        // Items are told by their names. A statement that changes those changes no column, nor does one that only drops whole objects.
+        let has_columns =
+            |oid: &ObjectId| after.object(*oid).is_some() && after.database(*oid).is_none();
         let has_same_sources = || {
             is_moved
+                || !self.changed.iter().any(has_columns)
                 || self.found(self.before, self.old, original, |_| true)
                     == self.found(after, self.new, &condition, |_| true)
         };
@@ -284,14 +297,15 @@ impl Change<'_, '_> {
         Some(before.lesser_described(&[], lesser))
     }
 
-    /// `is_read`: the condition reads it of its table, perhaps without a word for it.
-    fn follow_column(
+    /// Those that mean a column, which may only have got another name if there are any. `is_read`: the condition reads it of its
+    /// table, perhaps without a word for it.
+    fn references(
         &self,
-        condition: &mut Expr,
+        condition: &Expr,
         table: &Table,
         [old, new]: [&Column; 2],
         is_read: bool,
-    ) -> Result<()> {
+    ) -> Result<Vec<usize>> {
         let probing = std::cell::LazyCell::new(|| {
             let (mut probing, mut table) = ((**self.before).clone(), table.clone());
             table.columns.push(Column::new(PROBE, old.sql_type.clone()));
@@ -302,7 +316,7 @@ impl Change<'_, '_> {
         let beside_twin = |it: &Expr| self.found(&probing, self.old, it, is_wanted);
         let numbers = sources::references(condition, &old.name, beside_twin);
         if numbers.is_empty() && !is_read {
-            return Ok(());
+            return Ok(numbers);
         }
         if new.dropped {
             return Err(needed(&format!(
@@ -316,10 +330,7 @@ impl Change<'_, '_> {
                 "cannot alter type of a column used in a policy definition",
             ));
         }
-        if !numbers.is_empty() {
-            *condition = sources::renamed(condition, &old.name, &new.name, &numbers).0;
-        }
-        Ok(())
+        Ok(numbers)
     }
 }
 
