@@ -424,7 +424,7 @@ fn another_gateway_takes_a_build_over() {
         let options = InstanceOptions::default();
         let instance = Instance::open(coordinator, node::testing::real_env(), options);
         let gateway = instance.await.expect("a gateway");
-        let build = "CREATE UNIQUE INDEX t_a ON t (same(a), id)";
+        let build = "CREATE UNIQUE INDEX t_a ON t (a, id) WHERE same(a) >= 0";
         build_and_hold(&gateway, &mut other, build).await;
     });
     doomed.shutdown_timeout(DEADLINE);
