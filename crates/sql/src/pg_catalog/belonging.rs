@@ -24,6 +24,28 @@ const PG_PUBLICATION_NAMESPACE: u32 = 6237;
 /// The id of a catalog, and that of an object in it.
 pub(super) type Address = (u32, ObjectId);
 
+/// Adds the row that keeps `needed` from being dropped without `object`, and puts it first in a dump.
+pub(super) fn needs(out: &mut RowBuilder, object: Address, needed: Address) -> Result<()> {
+    push(out, object, needed, 0, 'n')
+}
+
+fn push(
+    out: &mut RowBuilder,
+    object: Address,
+    needed: Address,
+    column: usize,
+    kind: char,
+) -> Result<()> {
+    out.push(&[
+        ("classid", oid(object.0)),
+        ("objid", oid(object.1)),
+        ("refclassid", oid(needed.0)),
+        ("refobjid", oid(needed.1)),
+        ("refobjsubid", int4(column)),
+        ("deptype", character(kind)),
+    ])
+}
+
 pub(super) fn dependencies(ctx: &Listing<'_>, out: &mut RowBuilder) -> Result<()> {
     let (catalog, database) = (&ctx.catalog, database(ctx));
     let mut rows = Rows { catalog, out };
@@ -224,21 +246,10 @@ impl Rows<'_> {
     ) -> Result<()> {
         positions
             .into_iter()
-            .try_for_each(|at| self.add(object, (PG_CLASS, table), at + 1, kind))
+            .try_for_each(|at| push(self.out, object, (PG_CLASS, table), at + 1, kind))
     }
 
     fn on(&mut self, object: Address, needed: Address, kind: char) -> Result<()> {
-        self.add(object, needed, 0, kind)
-    }
-
-    fn add(&mut self, object: Address, needed: Address, column: usize, kind: char) -> Result<()> {
-        self.out.push(&[
-            ("classid", oid(object.0)),
-            ("objid", oid(object.1)),
-            ("refclassid", oid(needed.0)),
-            ("refobjid", oid(needed.1)),
-            ("refobjsubid", int4(column)),
-            ("deptype", character(kind)),
-        ])
+        push(self.out, object, needed, 0, kind)
     }
 }

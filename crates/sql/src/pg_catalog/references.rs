@@ -4,7 +4,7 @@
 //! that its check casts to, and then lacks every table of that domain.
 
 use super::attributes::default_oid;
-use super::belonging::Address;
+use super::belonging::{Address, needs};
 use super::collations::PG_COLLATION;
 use super::definitions::RowBuilder;
 use super::listing::Listing;
@@ -12,35 +12,20 @@ use super::policies::PG_POLICY;
 use super::relations::{PG_ATTRDEF, PG_CLASS, PG_CONSTRAINT, PG_TYPE, database};
 use super::routines::{PG_PROC, PG_TRIGGER};
 use super::rules::{PG_REWRITE, rule_oid};
-use super::value::{character, oid};
 use crate::catalog::descriptor::{IndexKey, ObjectId, Table, sequences_in};
 use crate::catalog::row_types::DERIVED_ID_STEP;
 use crate::query::type_names::kept_ids;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use types::Result;
 
 pub(super) fn dependencies(ctx: &Listing<'_>, out: &mut RowBuilder) -> Result<()> {
-    let mut needs: BTreeMap<Address, BTreeSet<Address>> = BTreeMap::new();
+    let mut pairs = BTreeSet::new();
     for (object, text) in texts(ctx) {
         let named = kept_ids(text).filter_map(|id| address(ctx, id));
         let sequences = sequences_in(text).into_iter().map(|id| (PG_CLASS, id));
-        needs
-            .entry(object)
-            .or_default()
-            .extend(named.chain(sequences));
+        pairs.extend(named.chain(sequences).map(|needed| (object, needed)));
     }
-    for ((class, object), needed) in needs {
-        for (needed_class, needed) in needed {
-            out.push(&[
-                ("classid", oid(class)),
-                ("objid", oid(object)),
-                ("refclassid", oid(needed_class)),
-                ("refobjid", oid(needed)),
-                ("deptype", character('n')),
-            ])?;
-        }
-    }
-    Ok(())
+    (pairs.into_iter()).try_for_each(|(object, needed)| needs(out, object, needed))
 }
 
 /// `None`: it is built in or an extension's, and so is there before all that users make. A relation stands for its row type.

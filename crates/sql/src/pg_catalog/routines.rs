@@ -308,13 +308,7 @@ pub(super) fn add_dependencies(ctx: &Listing<'_>, out: &mut RowBuilder) -> Resul
     use super::relations::PG_CLASS;
     let catalog = &ctx.catalog;
     let mut add = |class, object, needed_class, needed| {
-        out.push(&[
-            ("classid", oid(class)),
-            ("objid", oid(object)),
-            ("refclassid", oid(needed_class)),
-            ("refobjid", oid(needed)),
-            ("deptype", character('n')),
-        ])
+        super::belonging::needs(out, (class, object), (needed_class, needed))
     };
     for routine in ctx.routines() {
         for needed in routine

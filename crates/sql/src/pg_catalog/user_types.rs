@@ -234,13 +234,7 @@ pub(super) fn dependencies(ctx: &Listing<'_>, out: &mut RowBuilder) -> Result<()
         parts.filter_map(|it| Some((PG_TYPE, named.oid, relation_of_rows(&it.sql_type)?)))
     });
     for (class, object, held) in columns.chain(parts) {
-        out.push(&[
-            ("classid", oid(class)),
-            ("objid", oid(object)),
-            ("refclassid", oid(PG_CLASS)),
-            ("refobjid", oid(held)),
-            ("deptype", character('n')),
-        ])?;
+        super::belonging::needs(out, (class, object), (PG_CLASS, held))?;
     }
     Ok(())
 }

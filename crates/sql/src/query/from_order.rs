@@ -35,12 +35,12 @@ impl Binder<'_> {
                 calls => self.joined_calls(left, before, calls, parent)?,
             };
         }
-        // A join has no system columns, so `xmin` alone may be a variable. That which computes the values of an UPDATE is not the user's.
-        let is_written = |join: &ast::Join| !matches!(&join.relation, ast::TableFactor::Derived { alias: Some(it), .. } if it.name.value == crate::dml::row_query::VALUES);
-        if joins.iter().any(is_written) {
-            left.1
-                .visible
-                .retain(|it| it.attribute != crate::catalog::xmin::XMIN_ATTRIBUTE || !it.hidden);
+        // A join has no system columns, so `xmin` alone may be a variable.
+        if !joins.iter().all(computes_assignments) {
+            let is_xmin = |it: &super::scope::Visible| {
+                it.hidden && it.attribute == crate::catalog::xmin::XMIN_ATTRIBUTE
+            };
+            left.1.visible.retain(|it| !is_xmin(it));
         }
         Ok(left)
     }
@@ -225,4 +225,14 @@ fn may_refer_to(item: &ast::TableWithJoins, scope: &Scope<'_>) -> bool {
         _ => ControlFlow::Continue(()),
     });
     found.is_break()
+}
+
+/// Whether it is the join that an UPDATE adds for its values, which the user has not written.
+fn computes_assignments(join: &ast::Join) -> bool {
+    match &join.relation {
+        ast::TableFactor::Derived {
+            alias: Some(it), ..
+        } => it.name.value == crate::dml::row_query::VALUES,
+        _ => false,
+    }
 }

@@ -1,9 +1,8 @@
 //! Keeps policies true when what they name is renamed, changed or dropped.
 //!
 //! It runs after every definition and compares the catalog before with the one after, so no statement can forget it. A
-//! condition gets the new names, and must then use the same columns of the same items as before ([`sources`]), if need be with those items' names.
-//! If it does not, the statement is refused, or,
-//! with CASCADE, the policy is dropped.
+//! condition gets the new names, and must then use the same columns of the same items as before ([`sources`]), if need be with
+//! those items' names. If it does not, the statement is refused, or, with CASCADE, the policy is dropped.
 
 use crate::access::policy::Policy;
 use crate::catalog::Catalog;

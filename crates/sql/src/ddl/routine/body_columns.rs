@@ -1,7 +1,7 @@
 //! The columns that a RETURN or BEGIN ATOMIC body uses: it follows their renaming, goes with them, and keeps them from getting another type.
 //!
-//! [`sources`] finds the words that mean it, and checks the new text after a renaming. Where that fails, the column keeps its old name
-//! as an alias (`body_aliases`), and the other words are qualified.
+//! Its words are found by a twin, as [`sources`] says, but among tokens, since a body is several statements. The sources also check the new
+//! text after a renaming. Where that fails, the column keeps its old name as an alias (`body_aliases`), and the other words are qualified.
 
 use super::body_aliases::{self, Item, with_aliases};
 use super::create::check_body;
