@@ -186,6 +186,10 @@ impl Shards for Gateway {
         self.shared.read_timestamp(scope)
     }
 
+    fn fix_snapshot(&self, at: Timestamp) -> MaybeReady<()> {
+        self.shared.fix_snapshot(at)
+    }
+
     fn closed_timestamp(
         &self,
         scope: ReadScope<'_>,

@@ -360,6 +360,11 @@ pub trait Shards: Send + Sync + 'static {
     /// into the scope.
     fn read_timestamp(&self, scope: ReadScope<'_>) -> MaybeReady<Result<Timestamp>>;
 
+    /// Commits that begin after this get timestamps above `at`, also in shards that were not read at it.
+    fn fix_snapshot(&self, _at: Timestamp) -> MaybeReady<()> {
+        MaybeReady::ready(())
+    }
+
     /// A timestamp of a moment ago, and `at_least` at least, as of which the nearest replicas of the scope answer without
     /// their lease holders, if they have one. Afterwards [`Shards::catalog_changed`] tells of all definitions up to there.
     fn closed_timestamp(

@@ -163,6 +163,11 @@ pub trait ShardServer: Send + Sync {
     /// nobody would ask for.
     fn read_timestamp(&self, shards: &[(ShardId, u64)]) -> Answer<Timestamp>;
 
+    /// The store gives no timestamp at or below this one any more, as far as its answers have shown.
+    fn clock_passed(&self) -> Timestamp {
+        Timestamp::MAX
+    }
+
     /// Whether this store answers now for the shard, though its lease is elsewhere, as of a timestamp that it gives
     /// (a read lease). Others know by their calls only.
     fn reads_here(&self, _shard: ShardId) -> bool {

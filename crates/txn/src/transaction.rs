@@ -104,6 +104,8 @@ pub struct Transaction {
     /// Of the current statement; `None` before the first.
     snapshot: Option<Timestamp>,
     scoped: bool,
+    /// See [`Transaction::fix_snapshot`].
+    fixed: Option<Timestamp>,
     /// What the snapshot may be read for, to notice whoever reads elsewhere.
     #[cfg(debug_assertions)]
     scope: Vec<Span>,
@@ -154,6 +156,7 @@ impl Transaction {
             state: State::Active,
             snapshot: None,
             scoped: false,
+            fixed: None,
             #[cfg(debug_assertions)]
             scope: Vec::new(),
             slot: None,

@@ -199,6 +199,34 @@ fn a_writer_does_not_wait_for_a_serializable_reader_that_has_ended() {
 }
 
 #[test]
+fn a_fixed_snapshot_lacks_what_a_node_with_a_slower_clock_commits_next() {
+    let mut world = distant_nodes();
+    world.carry_out(NodeId(1), async |gateway| split(&gateway).await);
+    world.strike(Fault::Clock {
+        node: NodeId(2),
+        error_micros: 100_000,
+        drift_ppm: 0,
+    });
+    let writer = world.board.lock().gateways[&NodeId(3)].clone();
+    let row = key(here_and_elsewhere(&writer).0[0]);
+    let seen = world.carry_out(NodeId(1), async move |reader| {
+        let mut seen = 0;
+        for number in 0..10 {
+            let value = Bytes::from(vec![number]);
+            let mut writing = writer.coordinator.begin(Isolation::ReadCommitted, false);
+            writing.put(row.clone(), value.clone())?;
+            let mut reading = reader.coordinator.begin(Isolation::RepeatableRead, true);
+            reading.begin_statement(ReadScope::All).await?;
+            reading.fix_snapshot().await;
+            writing.commit().await?;
+            seen += u8::from(reading.get(&row).await? == Some(value));
+        }
+        Ok(seen)
+    });
+    assert_eq!(seen, 0);
+}
+
+#[test]
 fn the_prepares_of_a_commit_share_one_sync_and_one_message_at_each_node() {
     const COMMITS: usize = 31;
     let mut world = nodes_apart(MILLI / 5);

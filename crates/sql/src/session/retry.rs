@@ -89,6 +89,7 @@ impl Session {
             self.lifted.end();
             let may_retry = |error| alone && retries < MAX_RETRIES && self.may_start_over(error);
             if !answer.as_ref().is_err_and(may_retry) {
+                self.fix_lasting_snapshot(&prepared).await;
                 self.note_answer(&answer, thread_nanos);
                 self.end_watch(begun, &prepared, text, &mut answer);
                 return answer.inspect_err(|_| self.fail());

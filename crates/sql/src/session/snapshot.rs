@@ -4,8 +4,9 @@ use super::Session;
 use super::prepared::Prepared;
 use crate::context::{ReadView, StatementContext};
 use std::sync::Arc;
-use txn::kv::ReadScope;
-use types::{Result, Timestamp};
+use syntax::Statement;
+use txn::kv::{Isolation, ReadScope};
+use types::{MaybeReady, Result, Timestamp};
 
 impl Session {
     /// Takes the statement's snapshot, and sees to it that the catalog holds all definitions that were
@@ -28,6 +29,17 @@ impl Session {
         let restarted = txn.raise_snapshot(prepared.spans()).await?;
         self.catch_up().await?;
         Ok(restarted)
+    }
+
+    /// Before a statement answers: if later ones will read at its snapshot, what the client does next must stay out of that.
+    pub(super) fn fix_lasting_snapshot(&mut self, prepared: &Prepared) -> MaybeReady<()> {
+        let is_cursor = matches!(prepared.statement, Statement::Declare { .. });
+        match &mut self.active {
+            Some(active) if is_cursor || active.txn.isolation() != Isolation::ReadCommitted => {
+                active.txn.fix_snapshot()
+            }
+            _ => MaybeReady::ready(()),
+        }
     }
 
     /// Brings the catalog up to what the shards' answers have told of.

@@ -11,7 +11,8 @@
 //! carries its asker's clock, which has seen the timestamp, so the lease holder's commits from then on get
 //! higher ones, and a read waits for those that already have a lower one and are not applied yet.
 //! So a snapshot is fixed in a shard from the first read on; until then a commit that nothing connects with
-//! the asker may still slip below it, and is then seen as if it had been before.
+//! the asker may still slip below it, and is then seen as if it had been before. That is right while the statement runs. Before a
+//! client hears of a snapshot that lasts longer, all lease holders are told of it ([`Shared::fix_snapshot`], decision 85).
 //!
 //! A scope is often wider than what is read, so a shard that does not answer must not fail the snapshot. It is waited for until this node's
 //! clock has passed every timestamp that it can have given before the question (decision 73). Only then does the order rest on the bound on clocks.
@@ -25,10 +26,10 @@
 use super::asking::{Asked, Shared, Target};
 use crate::kv::{Key, ReadScope};
 use crate::shard_server::{Answer, Failure, ShardServer};
-use futures::future::{Either, select, try_join_all};
+use futures::future::{Either, join_all, select, try_join_all};
 use sharding::{Route, Router, ShardId};
 use smallvec::SmallVec;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,6 +42,9 @@ const LOTS_AT_ONCE: usize = 4;
 
 /// Between two looks at a clock that has not come as far as expected: it was ahead, or was set back.
 const CLOCK_PAUSE: Duration = Duration::from_millis(5);
+
+/// How long a lease holder of this region is waited for when a snapshot is fixed. One that is silent must not stop the transaction.
+const FIXING_PATIENCE: Duration = Duration::from_millis(200);
 
 /// Shards in a scope that need no memory of their own.
 type Few<T> = SmallVec<[T; 4]>;
@@ -63,6 +67,33 @@ impl Shared {
         // The last commit may be older than the history that is kept.
         let node = Arc::clone(&self.node);
         least.map(move |least| least.map(|_| node.now()))
+    }
+
+    /// Moves the clocks of all lease holders past `at`. Those in other regions are not waited for.
+    pub(super) fn fix_snapshot(&self, at: Timestamp) -> MaybeReady<()> {
+        self.node.observe(at);
+        let router = self.router.load();
+        let holders = router.overlapping(&[], None).filter_map(|it| it.holder);
+        let mut near = Vec::new();
+        for store in BTreeSet::from_iter(holders.filter(|it| *it != self.store)) {
+            let server = self.server(store);
+            if at <= server.clock_passed() {
+                continue;
+            }
+            // Any question carries this node's clock.
+            let told = server.read_timestamp(&[]).map(drop);
+            match self.geography.is_far(store) {
+                true => self.env.spawn.spawn("fix-snapshot", Box::pin(told)),
+                false => near.push(told),
+            }
+        }
+        if near.is_empty() {
+            return MaybeReady::ready(());
+        }
+        let patience = self.env.clock.sleep(FIXING_PATIENCE);
+        MaybeReady::pending(async move {
+            select(join_all(near), patience).await;
+        })
     }
 
     /// What the shards answer, or this node's time once `lead` has passed.

@@ -51,6 +51,8 @@ struct Link {
     to: StoreId,
     node: Arc<NodeClock>,
     reads: Semaphore,
+    /// The highest clock that an answer has shown.
+    clock_passed: AtomicU64,
 }
 
 impl RemoteShards {
@@ -67,6 +69,7 @@ impl RemoteShards {
                 to,
                 node,
                 reads: Semaphore::new(READS_AT_ONCE),
+                clock_passed: AtomicU64::new(0),
             }),
             clock,
             calls: AtomicU64::new(1),
@@ -150,6 +153,7 @@ impl Link {
             return Err(Failure::Unreachable(true));
         }
         self.node.catalog_changes_at(stamp.catalog_changed);
+        self.clock_passed.fetch_max(stamp.now.0, Ordering::Relaxed);
         take(outcome?).ok_or_else(|| self.not_understood())
     }
 
@@ -239,6 +243,10 @@ impl ShardServer for RemoteShards {
             shards: shards.to_vec(),
         };
         self.ask(&request, timestamp)
+    }
+
+    fn clock_passed(&self) -> Timestamp {
+        Timestamp(self.link.clock_passed.load(Ordering::Relaxed))
     }
 
     fn near_timestamp(&self, shard: ShardId, request: NearRequest) -> Answer<Timestamp> {

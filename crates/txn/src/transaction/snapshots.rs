@@ -2,7 +2,7 @@
 
 use super::{ReadTime, Transaction};
 use crate::kv::{Isolation, ReadScope, Span};
-use types::{Error, Result, SqlState, Timestamp};
+use types::{Error, MaybeReady, Result, SqlState, Timestamp};
 
 impl Transaction {
     /// READ COMMITTED: takes a new snapshot, for a statement that reads within `scope` only. Else:
@@ -17,6 +17,17 @@ impl Transaction {
             (Isolation::ReadCommitted, _) => self.take_snapshot(scope).await,
             (_, Some(at)) => Ok(at),
             (_, None) => self.take_snapshot(ReadScope::All).await,
+        }
+    }
+
+    /// Keeps all commits that begin from now on out of the snapshot. For one that is read on after its statement has answered.
+    pub fn fix_snapshot(&mut self) -> MaybeReady<()> {
+        let before = std::mem::replace(&mut self.fixed, self.snapshot);
+        match self.snapshot {
+            Some(at) if before != Some(at) && self.read_time == ReadTime::Newest => {
+                self.shared.shards.fix_snapshot(at)
+            }
+            _ => MaybeReady::ready(()),
         }
     }
 
