@@ -323,6 +323,18 @@ impl Transaction {
         policy: WaitPolicy,
         at: Timestamp,
     ) -> MaybeReady<Result<LockedRow>> {
+        self.lock_and_read(key, mode, policy, at, true)
+    }
+
+    /// `is_noted`: SERIALIZABLE validates the row as one that was read.
+    pub(super) fn lock_and_read(
+        &mut self,
+        key: &[u8],
+        mode: LockMode,
+        policy: WaitPolicy,
+        at: Timestamp,
+        is_noted: bool,
+    ) -> MaybeReady<Result<LockedRow>> {
         let own = match self.buffer.writes().get(key) {
             Ok(own) => own,
             Err(error) => return MaybeReady::ready(Err(error)),
@@ -338,6 +350,7 @@ impl Transaction {
         // While the lock is held nobody else writes the row, but a rollback to a savepoint can
         // release it, and `KeyShare` lets others change what is not the key.
         if own.is_none()
+            && is_noted
             && let Err(error) = self.note_key(key)
         {
             return MaybeReady::ready(Err(error));

@@ -21,7 +21,21 @@ impl Transaction {
         Ok(self.let_go_if_missing(key, row))
     }
 
-    /// The same for a row that was found at the snapshot `seen_at`. What was committed after that counts as changed, also if
+    /// The same in `KeyShare`, for a row of which only the key counts, as of a foreign key's parent. If it is there, it is given as it is
+    /// now, and no change of it is a conflict: the lock keeps the key until the commit, which is the transaction's place in the serial order.
+    pub async fn keep_key(&mut self, key: &[u8], policy: WaitPolicy) -> Result<LockedRow> {
+        let mode = LockMode::KeyShare;
+        if self.isolation != Isolation::ReadCommitted {
+            let newest = self.lock_and_read(key, mode, policy, Timestamp::MAX, false);
+            let newest = newest.await?;
+            if newest != LockedRow::Unchanged(None) {
+                return Ok(newest);
+            }
+        }
+        self.lock_row(key, mode, policy).await
+    }
+
+    /// As [`Transaction::lock_row`], for a row that was found at the snapshot `seen_at`. What was committed after that counts as changed, also if
     /// the transaction has taken a newer snapshot since.
     pub async fn lock_seen_row(
         &mut self,

@@ -40,17 +40,8 @@ impl Writer<'_> {
             self.ctx.pace().await?;
             let ahead = self.txn.far_rows(wanted[number..].iter().cloned(), mode);
             self.txn.lock_ahead(ahead, mode).await?;
-            let is_there = match self
-                .txn
-                .lock_row(parent, mode, WaitPolicy::SkipLocked)
-                .await
-            {
-                Ok(locked) => found(locked).is_some(),
-                Err(error) => Box::pin(self.keep_changed(parent, error))
-                    .await
-                    .map(|_| true)?,
-            };
-            present.extend(is_there.then(|| parent.clone()));
+            let locked = self.txn.keep_key(parent, WaitPolicy::SkipLocked).await?;
+            present.extend(found(locked).map(|_| parent.clone()));
         }
         // A parent may also be a row that the statement looks at later, and leaves unchanged.
         self.txn.keep_locks();

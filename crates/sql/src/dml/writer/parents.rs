@@ -1,13 +1,17 @@
 //! A foreign key as the row that refers sees it: its parent must be there, and stay.
 
 use super::{Pending, Writer, found, require_same_partitions, same_values};
+use crate::context::ReadView;
+use crate::direct::AccessPath;
 use crate::direct::cursor::Reader;
+use crate::direct::query::matches;
 use crate::dml::key_types::Link;
 use crate::dml::prepared::Prepared;
 use crate::dml::{MAX_RESTARTS, violations};
+use std::sync::Arc;
 use txn::LockedRow;
-use txn::kv::{Isolation, Key, LockMode, Value, WaitPolicy};
-use types::{Datum, Error, Result, Row, SqlState, Timestamp};
+use txn::kv::{Isolation, Key, LockMode, WaitPolicy};
+use types::{Datum, Result, Row};
 
 /// Checks that are looked at for rows to be locked ahead.
 const PARENTS_AHEAD: usize = 256;
@@ -125,66 +129,47 @@ impl Writer<'_> {
         self.txn.lock_ahead(parents, mode).await
     }
 
-    /// Keeps a row that others are to refer to.
+    /// Keeps a row that others are to refer to. As in PostgreSQL, one that is not there yet is not waited for.
     async fn keep_parent(&mut self, key: &[u8]) -> Result<bool> {
-        match self.lock_parent(key).await {
-            Err(error) => Box::pin(self.keep_changed(key, error)).await.map(|_| true),
-            kept => kept,
-        }
-    }
-
-    /// REPEATABLE READ refuses to lock a row that was changed after its snapshot. Of a parent only the key counts: gives it as it is now.
-    pub(super) async fn keep_changed(&mut self, key: &[u8], error: Error) -> Result<Value> {
-        if error.state != SqlState::SERIALIZATION_FAILURE
-            || self.txn.isolation() != Isolation::RepeatableRead
-        {
-            return Err(error);
-        }
-        // A wait that a moving lease has ended fails alike, and without the lock.
-        let policy = self.ctx.wait_policy();
-        self.txn.lock(key, LockMode::KeyShare, policy).await?;
-        let newest = self.ctx.view.shards.get(key, Timestamp::MAX).await?;
-        newest.map(|(value, _)| value).ok_or(error)
-    }
-
-    /// As in PostgreSQL, a row that is not there yet is not waited for.
-    async fn lock_parent(&mut self, key: &[u8]) -> Result<bool> {
-        let mode = LockMode::KeyShare;
-        let locked = self.txn.lock_row(key, mode, WaitPolicy::SkipLocked).await?;
+        let locked = self.txn.keep_key(key, WaitPolicy::SkipLocked).await?;
         if locked != LockedRow::Skipped {
             return Ok(found(locked).is_some());
         }
         self.see_newest().await?;
-        if self.txn.get(key).await?.is_none() {
+        // Only its absence counts as read.
+        if self.unnoted_view()?.get(key).await?.is_none() && self.txn.get(key).await?.is_none() {
             return Ok(false);
         }
-        let locked = self.txn.lock_row(key, mode, self.ctx.wait_policy()).await?;
+        let locked = self.txn.keep_key(key, self.ctx.wait_policy()).await?;
         Ok(found(locked).is_some())
     }
 
+    /// The transaction's snapshot, for reads that SERIALIZABLE need not validate.
+    fn unnoted_view(&self) -> Result<ReadView> {
+        let shards = Arc::clone(&self.ctx.view.shards);
+        Ok(ReadView {
+            overlay: self.txn.overlay(),
+            ..ReadView::committed(shards, self.txn.read_timestamp()?)
+        })
+    }
+
     /// Finds a row that meets the path's condition, and keeps it from going away.
-    pub(super) async fn lock_match(
-        &mut self,
-        path: &crate::direct::AccessPath,
-        values: &[Datum],
-    ) -> Result<bool> {
+    pub(super) async fn lock_match(&mut self, path: &AccessPath, values: &[Datum]) -> Result<bool> {
+        if self.txn.isolation() != Isolation::ReadCommitted
+            && Box::pin(self.keep_match(path, values)).await?
+        {
+            return Ok(true);
+        }
         let (mode, policy) = (LockMode::KeyShare, self.ctx.wait_policy());
         for _ in 0..=MAX_RESTARTS {
             let mut is_gone = false;
             let mut cursor = path.open(values, self.ctx, Some(1))?;
             while let Some((key, _)) = cursor.next(&mut Reader::Transaction(self.txn)).await? {
                 self.ctx.pace().await?;
-                let locked = match self.txn.lock_row(&key, mode, policy).await {
-                    Ok(locked) => locked,
-                    Err(error) => {
-                        let value = Box::pin(self.keep_changed(&key, error.clone())).await?;
-                        let stays = crate::direct::query::matches(path, &value, values, self.ctx)?;
-                        return if stays { Ok(true) } else { Err(error) };
-                    }
-                };
+                let locked = self.txn.lock_row(&key, mode, policy).await?;
                 is_gone |= matches!(locked, LockedRow::Changed(_));
                 if let Some(value) = found(locked)
-                    && crate::direct::query::matches(path, &value, values, self.ctx)?
+                    && matches(path, &value, values, self.ctx)?
                 {
                     return Ok(true);
                 }
@@ -194,6 +179,23 @@ impl Writer<'_> {
             if !is_gone || !self.txn.raise_snapshot(self.set.spans()).await? {
                 break;
             }
+        }
+        Ok(false)
+    }
+
+    /// The same above READ COMMITTED, whatever else has become of the row. `false` says nothing of conflicts.
+    async fn keep_match(&mut self, path: &AccessPath, values: &[Datum]) -> Result<bool> {
+        let view = self.unnoted_view()?;
+        let mut cursor = path.open(values, self.ctx, Some(1))?;
+        while let Some((key, _)) = cursor.next(&mut Reader::View(&view)).await? {
+            self.ctx.pace().await?;
+            let locked = self.txn.keep_key(&key, self.ctx.wait_policy()).await?;
+            if let Some(value) = found(locked)
+                && matches(path, &value, values, self.ctx)?
+            {
+                return Ok(true);
+            }
+            self.txn.let_go(&key);
         }
         Ok(false)
     }

@@ -7,11 +7,11 @@ use crate::dml::MAX_RESTARTS;
 use crate::dml::periods::{Gaps, period_of};
 use crate::dml::prepared::{Incoming, Outgoing};
 use txn::LockedRow;
-use txn::kv::{LockMode, Span};
+use txn::kv::{Isolation, LockMode, Span};
 use types::packed::Value;
 use types::packed::multirange::Multirange;
 use types::packed::range::is_range;
-use types::{Datum, Result};
+use types::{Datum, Result, SqlState};
 
 impl Writer<'_> {
     /// Whether parents cover a child's values. They are kept from going away.
@@ -73,10 +73,14 @@ impl Writer<'_> {
                         is_changed |= matches!(locked, LockedRow::Changed(_));
                         found(locked)
                     }
-                    Err(error) => {
-                        conflict = Some(error.clone());
-                        Some(self.keep_changed(&key, error).await?)
+                    Err(error)
+                        if self.txn.isolation() == Isolation::RepeatableRead
+                            && error.state == SqlState::SERIALIZATION_FAILURE =>
+                    {
+                        conflict = Some(error);
+                        found(self.txn.keep_key(&key, ctx.wait_policy()).await?)
                     }
+                    Err(error) => return Err(error),
                 };
                 if !newest.map_or(Ok(false), |it| gaps.fill(&it, ctx))? {
                     self.txn.let_go(&key);
