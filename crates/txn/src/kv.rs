@@ -321,6 +321,19 @@ pub struct Point<'a> {
     pub key: &'a [u8],
     /// `None`: it is read at the statement's snapshot.
     pub lock: Option<LockMode>,
+    /// A further condition may rule it out, so its lock is taken only if it is free.
+    pub has_condition: bool,
+}
+
+impl<'a> Point<'a> {
+    /// One that the statement wants whatever its values are.
+    pub fn new(key: &'a [u8], lock: Option<LockMode>) -> Self {
+        Point {
+            key,
+            lock,
+            has_condition: false,
+        }
+    }
 }
 
 /// What a statement begins with, in this order: see [`Shards::open`].
@@ -350,7 +363,7 @@ pub struct Opened {
     /// The snapshot; zero if none was wanted.
     pub at: Timestamp,
     /// `None`: there was no point, or it was skipped because another transaction holds it: under
-    /// [`WaitPolicy::SkipLocked`], or if the snapshot has no such row.
+    /// [`WaitPolicy::SkipLocked`], with [`Point::has_condition`], or if the snapshot has no such row.
     pub point: Option<Version>,
 }
 

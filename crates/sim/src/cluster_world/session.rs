@@ -99,7 +99,7 @@ impl Session {
             end: format!("{key}\0").into(),
         };
         let key = key.as_bytes();
-        let point = Some(Point { key, lock });
+        let point = Some(Point::new(key, lock));
         let scope = ReadScope::Spans(&[span]);
         txn.begin_with(tables, policy, scope, point).await?;
         Ok(())

@@ -199,6 +199,8 @@ impl Locking<'_> {
                     scan.leave_out(locking);
                     gathered.clear();
                 }
+            } else {
+                self.pass_over(&key);
             }
         }
         first.patience = patience.map(|most| most.saturating_sub(cursor.rows_read()));
@@ -244,6 +246,8 @@ impl Locking<'_> {
                     };
                     self.memory.add(std::slice::from_ref(&row))?;
                     found.push((key, row));
+                } else {
+                    self.pass_over(&key);
                 }
                 read += 1;
                 ctx.pace().await?;
@@ -253,6 +257,13 @@ impl Locking<'_> {
         match by_step.unwrap_or(&by_columns) {
             [] => Ok(found),
             keys => sort_tagged(found, keys, params, ctx),
+        }
+    }
+
+    /// A row that does not meet the condition. If it is the only one, its lock may have come with the statement's snapshot.
+    fn pass_over(&mut self, key: &Key) {
+        if self.path.is_point() && self.ctx.parts.is_none() {
+            self.transaction.let_go(key);
         }
     }
 

@@ -8,12 +8,13 @@ use super::prepared::{Incoming, Prepared};
 use super::routing::Routing;
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{ObjectId, ReferentialAction, Table};
+use crate::catalog::routines::Trigger;
 use crate::query::planner::Planner;
 use crate::table_codec::spans_of_tables;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use txn::kv::Span;
-use types::routine::Event;
+use types::routine::{Event, Timing};
 use types::{Error, Result};
 
 /// Tables that are ready for writing.
@@ -193,9 +194,11 @@ impl Change {
         let Change::Update(Some(changed)) = self else {
             return true;
         };
-        // A trigger may set any column.
+        let sets_any_column = |it: &Trigger| {
+            it.timing == Timing::Before && it.for_each_row && it.events.contains(&Event::Update)
+        };
         let mut referenced = incoming.key.referenced_columns.iter();
-        !parent.triggers.is_empty()
+        (parent.triggers.iter()).any(|it| sets_any_column(&it.trigger))
             || referenced
                 .any(|at| changed.contains(at) || parent.table.columns[*at].generated.is_some())
     }

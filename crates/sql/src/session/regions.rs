@@ -45,10 +45,14 @@ impl Session {
         params: &[Datum],
         tables: &[&[u8]],
     ) -> Result<bool> {
-        let Some((reach, lock)) = self.reach_of(prepared, params) else {
+        let Some((reach, lock, has_condition)) = self.reach_of(prepared, params) else {
             return Ok(false);
         };
-        let point = (reach.row.as_deref()).map(|key| Point { key, lock });
+        let point = (reach.row.as_deref()).map(|key| Point {
+            key,
+            lock,
+            has_condition,
+        });
         let scope = ReadScope::Spans(std::slice::from_ref(&reach.scope));
         self.begin_with(tables, scope, point).await?;
         let txn = &mut self.active_mut()?.txn;
@@ -63,12 +67,12 @@ impl Session {
         Ok(true)
     }
 
-    /// With how the statement locks its one row, if it has one.
+    /// With how the statement locks its one row, if it has one, and [`Point::has_condition`].
     fn reach_of(
         &mut self,
         prepared: &Prepared,
         params: &[Datum],
-    ) -> Option<(Reach, Option<LockMode>)> {
+    ) -> Option<(Reach, Option<LockMode>, bool)> {
         if prepared.calls.shares_snapshot {
             return None;
         }
@@ -77,7 +81,8 @@ impl Session {
             Plan::Change(plan) if plan.reads_no_other_rows() => plan.path_and_lock()?,
             _ => return None,
         };
-        Some((path.reach(params, &self.context_without_rows())?, lock))
+        let reach = path.reach(params, &self.context_without_rows())?;
+        Some((reach, lock, path.residual.is_some()))
     }
 
     /// Locks the tables of a statement that was planned again. The caller brings the catalog up to the shards' answers.

@@ -15,6 +15,8 @@ use types::Datum;
 pub(super) struct Reads {
     /// The key of its only row, or of the first that a query reads, and how it locks that.
     row: Option<(Vec<u8>, Option<LockMode>)>,
+    /// See [`Point::has_condition`].
+    has_condition: bool,
     /// All that matters to it at its snapshot. `None`: its tables.
     spans: Option<Spans>,
 }
@@ -26,7 +28,11 @@ impl Reads {
 
     pub(super) fn point(&self) -> Option<Point<'_>> {
         let (key, lock) = self.row.as_ref()?;
-        Some(Point { key, lock: *lock })
+        Some(Point {
+            key,
+            lock: *lock,
+            has_condition: self.has_condition,
+        })
     }
 }
 
@@ -73,6 +79,7 @@ impl Session {
         };
         let ctx = self.context_without_rows();
         reads.row = path.point_ahead(params, &ctx).map(|key| (key, lock));
+        reads.has_condition = path.residual.is_some();
         if is_all {
             reads.spans = match &reads.row {
                 Some((key, _)) => Some([Span::of_key(key)].into()),

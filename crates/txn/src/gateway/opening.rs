@@ -153,7 +153,12 @@ impl Shared {
         for touch in &touches {
             self.note_asked(opening.txn, *touch);
         }
-        let answer = self.server(store).open(&request, opening.policy)?;
+        let for_row = match opening.point {
+            Some(point) if point.lock.is_some() && point.has_condition => WaitPolicy::SkipLocked,
+            _ => opening.policy,
+        };
+        // The call has one policy. If a table is skipped for that, it is waited for step by step.
+        let answer = self.server(store).open(&request, for_row)?;
         let catalog = is_catalog_apart.then(|| self.least_timestamp(ReadScope::Spans(&[])).0);
         // A row that is read at the store's timestamp may be another one at the catalog's, beside the rows that are read then.
         let is_one_of_many = opening.point.is_some_and(|point| {
@@ -165,7 +170,7 @@ impl Shared {
         let policy = opening.policy;
         let shared = Arc::clone(self);
         Some(MaybeReady::pending(async move {
-            let opened = shared.opened(request.txn, answer, touches);
+            let opened = shared.opened(&request, answer, touches);
             let (opened, catalog) =
                 futures::join!(opened, futures::future::OptionFuture::from(catalog));
             match opened? {
@@ -176,7 +181,11 @@ impl Shared {
                     }
                     Ok(opened)
                 }
-                None => shared.open_step_by_step(request, scope, policy).await,
+                None => {
+                    shared
+                        .open_step_by_step(request, scope, [policy, for_row])
+                        .await
+                }
             }
         }))
     }
@@ -216,7 +225,7 @@ impl Shared {
     /// `None`: the store has not done all of it.
     async fn opened(
         &self,
-        txn: TxnId,
+        request: &OpenRequest,
         answer: Answer<OpenAnswer>,
         touches: Touches,
     ) -> Result<Option<Opened>> {
@@ -229,11 +238,12 @@ impl Shared {
             }
             Err(Failure::Refused(_) | Failure::Unreachable(_)) => return Ok(None),
         };
+        let has_tables = answer.leases.len() >= request.tables.len();
         for (touch, lease) in touches.into_iter().zip(answer.leases) {
             let lease = Some(lease);
-            self.note_granted(txn, Touch { lease, ..touch })?;
+            self.note_granted(request.txn, Touch { lease, ..touch })?;
         }
-        Ok(Some(answer.opened))
+        Ok(has_tables.then_some(answer.opened))
     }
 
     fn note_granted(&self, txn: TxnId, touch: Touch) -> Result<()> {
@@ -251,10 +261,10 @@ impl Shared {
         self: Arc<Self>,
         request: OpenRequest,
         scope: Option<Scope>,
-        policy: WaitPolicy,
+        [for_tables, for_row]: [WaitPolicy; 2],
     ) -> Result<Opened> {
         for (_, key) in &request.tables {
-            self.lock(request.txn, key, LockMode::KeyShare, policy)
+            self.lock(request.txn, key, LockMode::KeyShare, for_tables)
                 .await?;
         }
         let mut opened = Opened::default();
@@ -266,7 +276,7 @@ impl Shared {
         };
         let mut at = opened.at;
         if let Some(mode) = lock {
-            if !self.lock(request.txn, &key, mode, policy).await? {
+            if !self.lock(request.txn, &key, mode, for_row).await? {
                 return Ok(opened);
             }
             at = Timestamp::MAX;

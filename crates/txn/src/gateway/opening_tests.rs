@@ -65,7 +65,7 @@ impl Far {
             txn,
             tables: &[TABLE],
             scope: Some(ReadScope::Spans(&self.rows)),
-            point: Some(Point { key: b"row", lock }),
+            point: Some(Point::new(b"row", lock)),
             policy,
         })
     }
@@ -90,7 +90,7 @@ impl Far {
     }
 
     fn begin(&self, txn: &mut Transaction, lock: Option<LockMode>) -> Result<Timestamp> {
-        let (scope, point) = (ReadScope::Spans(&self.rows), Point { key: b"row", lock });
+        let (scope, point) = (ReadScope::Spans(&self.rows), Point::new(b"row", lock));
         self.run(txn.begin_with(&[TABLE], FOREVER, scope, Some(point)))
     }
 
@@ -147,7 +147,7 @@ fn a_table_is_locked_once_though_its_rows_lie_on_another_node() {
     // The table's lock, the catalog and the row; then the last two, which travel at the same time.
     for (key, exchanges) in [(b"row 1", 3), (b"row 2", 2)] {
         let (scope, lock) = (ReadScope::Spans(&far.rows), Some(LockMode::Update));
-        let begun = txn.begin_with(&[TABLE], FOREVER, scope, Some(Point { key, lock }));
+        let begun = txn.begin_with(&[TABLE], FOREVER, scope, Some(Point::new(key, lock)));
         far.run(begun).expect("it begins");
         far.wait(txn.lock_and_get(key, LockMode::Update, FOREVER))
             .expect("it is locked");
@@ -169,7 +169,7 @@ fn a_statement_about_an_own_write_asks_nobody() {
     }];
     let read = |txn: &mut Transaction, scope: &[Span]| {
         let key = b"row";
-        let point = Some(Point { key, lock: None });
+        let point = Some(Point::new(key, None));
         far.run(txn.begin_with(&[], FOREVER, ReadScope::Spans(scope), point))
     };
     assert_eq!(read(&mut txn, &row), Ok(at));
@@ -193,10 +193,7 @@ fn a_row_that_changed_while_its_lock_was_waited_for_is_changed() {
     {
         let (scope, point) = (
             ReadScope::Spans(&far.rows),
-            Point {
-                key: b"row",
-                lock: Some(LockMode::Update),
-            },
+            Point::new(b"row", Some(LockMode::Update)),
         );
         let mut begin = Box::pin(second.begin_with(&[TABLE], FOREVER, scope, Some(point)));
         let mut context = Context::from_waker(Waker::noop());
@@ -238,6 +235,33 @@ fn a_row_that_another_transaction_is_about_to_insert_is_not_waited_for() {
     assert_eq!(row, Ok(LockedRow::Unchanged(Some("new".into()))));
     second.rollback();
     assert!(far.is_unlocked());
+}
+
+#[test]
+fn a_row_that_a_condition_may_rule_out_is_not_waited_for_but_its_table_is() {
+    let far = Far::at(Cluster::new(3), 2);
+    far.put("old");
+    let (scope, mode) = (ReadScope::Spans(&far.rows), LockMode::Update);
+    let point = Some(Point {
+        has_condition: true,
+        ..Point::new(b"row", Some(mode))
+    });
+    let mut first = far.coordinator().begin(Isolation::ReadCommitted, false);
+    for key in [TABLE, b"row"] {
+        assert_eq!(far.wait(first.lock(key, mode, FOREVER)), Ok(true));
+    }
+    let mut second = far.coordinator().begin(Isolation::ReadCommitted, false);
+    let begun = far.run(second.begin_with(&[TABLE], WaitPolicy::NoWait, scope, point));
+    assert_eq!(
+        begun.map_err(|it| it.state),
+        Err(SqlState::LOCK_NOT_AVAILABLE)
+    );
+    first.rollback();
+    assert!(far.open(T1, Some(mode)).is_ok());
+    far.run(second.begin_with(&[TABLE], WaitPolicy::NoWait, scope, point))
+        .expect("the row is skipped");
+    assert!(!second.has_asked(b"row"));
+    assert_eq!(far.wait(second.get(b"row")), Ok(Some("old".into())));
 }
 
 #[test]

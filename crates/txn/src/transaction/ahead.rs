@@ -167,7 +167,13 @@ impl Transaction {
             let locked = point.lock.is_some_and(|mode| self.holds(point.key, mode));
             locked || self.buffer.writes().may_hold(point.key)
         };
-        if let (Some(at), Some(Point { key, lock: None }), [span]) = (self.snapshot, point, spans)
+        if let (
+            Some(at),
+            Some(Point {
+                key, lock: None, ..
+            }),
+            [span],
+        ) = (self.snapshot, point, spans)
             && tables.is_empty()
             && self.buffer.writes().get(key)?.is_some()
             && is_row(span, key)
@@ -214,10 +220,12 @@ impl Transaction {
             Err(error) => (Err(error), None),
         };
         let at = self.end_choice(scope, taken)?;
-        // A row that the snapshot does not have is not locked if another transaction has the key.
-        let is_locked = |key: &[u8]| found.is_some() || row.is_none_or(|(row, _)| row != key);
-        for (key, mode) in locks.iter().filter(|(key, _)| is_locked(key)) {
-            self.note_lock(key, Some(*mode));
+        for (key, mode) in &locks {
+            // The row may have been skipped: see `Opened::point`.
+            match found.is_none() && row.is_some_and(|(row, _)| row == *key) {
+                true => self.let_go(key),
+                false => self.note_lock(key, Some(*mode)),
+            }
         }
         if let (Some(point), Some(version)) = (point, found) {
             let key = Key::copy_from_slice(point.key);
@@ -411,10 +419,7 @@ impl Transaction {
             txn: self.id,
             tables: &[],
             scope: None,
-            point: Some(Point {
-                key,
-                lock: Some(mode),
-            }),
+            point: Some(Point::new(key, Some(mode))),
             policy,
         });
         let Some(answer) = asked else {
