@@ -154,6 +154,8 @@ pub enum Step {
     Hash {
         keys: Vec<Scalar>,
         probes: Vec<Scalar>,
+        /// The first loops read the input themselves, and may stop early. The rows are kept once that has taken as long as to keep them would.
+        is_lazy: bool,
     },
 }
 
@@ -377,7 +379,7 @@ impl Step {
                     .chain(&window.filter)
                     .chain(window.order.iter().map(|it| &it.slot)),
             ),
-            Step::Hash { keys, probes } => keys
+            Step::Hash { keys, probes, .. } => keys
                 .iter()
                 .chain(probes)
                 .for_each(|it| it.collect_columns(out)),

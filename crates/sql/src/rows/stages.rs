@@ -184,7 +184,7 @@ impl Search {
                 sorted_by: None, ..
             } => Some(below.min(Calls::BeforeRows)),
             Step::Limit(_) => (below < Calls::AmongRows && !step_calls(step)).then_some(below),
-            Step::Hash { keys, probes } => {
+            Step::Hash { keys, probes, .. } => {
                 (!keys.iter().chain(probes).any(needs_stage)).then_some(below)
             }
             _ => Some(below),

@@ -95,7 +95,7 @@ impl Tree<'_> {
                 shown.add_keys("Sort Key", self.sort_keys(&window.order));
                 self.names.set(window.slot, "(window function)".into());
             }
-            Step::Hash { keys, probes } => {
+            Step::Hash { keys, probes, .. } => {
                 let text = |it: &Scalar| self.names.text(it);
                 let equal = |(key, probe)| format!("({} = {})", text(key), text(probe));
                 shown.add_condition("Hash Cond", keys.iter().zip(probes).map(equal).collect());

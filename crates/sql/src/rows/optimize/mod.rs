@@ -140,7 +140,7 @@ impl Planner<'_> {
             && demand.order.is_empty()
             && relation.reads.is_empty()
         {
-            return self.hashed(relation, conditions);
+            return self.hashed(relation, conditions, false);
         }
         let repeated = super::with_stack(|| self.for_each_loop(relation, conditions, demand));
         let may_keep = demand.loops > 1.0
@@ -151,13 +151,17 @@ impl Planner<'_> {
         let is_narrow =
             || self.ctx.view.reads.is_some() && repeated.as_ref().is_some_and(scans::is_lookup);
         let hashed = (may_keep && !is_narrow())
-            .then(|| self.hashed(relation, conditions))
+            .then(|| self.hashed(relation, conditions, false))
             .flatten();
         // The size of a WITH query is often a guess. To hash too few rows loses little, to scan too many in each loop much.
         let is_guess = matches!(
             relation.kind,
             Kind::Source(Source::Common(..) | Source::Returned(..), _)
         );
+        let is_key = |it: &Arc<Value>| {
+            it.sides(&relation.slots).is_some()
+                && it.reads.iter().any(|slot| !relation.slots.contains(slot))
+        };
         if is_guess
             && demand.loops * cost::PASS > cost::KEEP
             && conditions
@@ -166,7 +170,16 @@ impl Planner<'_> {
         {
             return hashed.or(repeated);
         }
-        demand.cheapest([repeated, hashed])
+        let is_table = matches!(relation.kind, Kind::Table { family: None, .. });
+        let may_be_lazy = hashed.is_some() && is_table && demand.rows.is_finite();
+        let best = demand.cheapest([repeated, hashed])?;
+        // It counts on early matches and few loops. Without them it would scan the table for each outer row.
+        if may_be_lazy && conditions.iter().any(is_key) && scans::is_whole_scan(&best) {
+            let lazy = self.hashed(relation, conditions, true)?;
+            let estimate = best.estimate;
+            return Some(Node { estimate, ..lazy });
+        }
+        Some(best)
     }
 
     /// Conditions that are the same for all rows are tested before any is read.
@@ -252,7 +265,12 @@ impl Planner<'_> {
     }
 
     /// Reads the relation once, and finds the rows of each loop in a hash table.
-    fn hashed(&mut self, relation: &Relation, conditions: &[Arc<Value>]) -> Option<Node> {
+    fn hashed(
+        &mut self,
+        relation: &Relation,
+        conditions: &[Arc<Value>],
+        is_lazy: bool,
+    ) -> Option<Node> {
         let own = &relation.slots;
         let (fixed, varying) = split(conditions, |it| {
             it.reads.iter().all(|slot| own.contains(slot))
@@ -273,7 +291,14 @@ impl Planner<'_> {
             rest: rows * cost::PASS,
         };
         let found = input
-            .then(Step::Hash { keys, probes }, estimate)
+            .then(
+                Step::Hash {
+                    keys,
+                    probes,
+                    is_lazy,
+                },
+                estimate,
+            )
             .providing(relation);
         let share = self.selectivity(&others, relation, all.rows);
         Some(filter(found, [equal, others].concat(), share))

@@ -466,3 +466,12 @@ pub(super) fn is_lookup(node: &Node) -> bool {
         _ => false,
     }
 }
+
+/// Whether each loop goes through a whole table.
+pub(super) fn is_whole_scan(node: &Node) -> bool {
+    match &node.operator {
+        Operator::Scan(scan) => scan.bounds.is_empty(),
+        Operator::Step(Step::Filter(_), input) => is_whole_scan(input),
+        _ => false,
+    }
+}

@@ -11,6 +11,9 @@ use std::hash::{Hash, Hasher};
 use std::rc::Rc;
 use types::Datum;
 
+/// How many times its rows the loops of a lazy hash table read before it is made.
+const LAZY_PASSES: f64 = 2.0;
+
 /// The numbers of rows by the [`hash_of`] their keys. Whether the keys are equal is still to be tested.
 pub type HashIndex = FxHashMap<u64, SmallVec<[u32; 4]>>;
 
@@ -138,6 +141,29 @@ impl<'e> Execution<'e> {
         self.slots[slot]
             .compare_typed(value, &self.types[slot])
             .is_eq()
+    }
+
+    /// Whether a lazy hash table is not worth its making yet.
+    pub(super) fn may_pass(&self, node: &Node, input: &Node) -> bool {
+        let enough = LAZY_PASSES * input.estimate.rows;
+        matches!(self.states[node.id], State::Counted(passed) if f64::from(passed) < enough)
+    }
+
+    /// One loop without that table. The conditions above pick its rows.
+    pub(super) fn pass(&mut self, node: &Node, input: &Node, consumer: Consumer<'_, 'e>) -> Flow {
+        let mut rows = 0u32;
+        let flow = self.run(input, &mut |it| {
+            rows = rows.saturating_add(1);
+            consumer(it)
+        });
+        // To find nothing may have taken a whole scan.
+        if flow.is_ok() {
+            rows = rows.max(input.estimate.rows.ceil() as u32);
+        }
+        if let State::Counted(passed) = &mut self.states[node.id] {
+            *passed = passed.saturating_add(rows);
+        }
+        flow
     }
 
     pub(super) fn probe(

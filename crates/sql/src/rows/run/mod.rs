@@ -396,7 +396,10 @@ impl<'e> Execution<'e> {
                 is_presorted: true,
             } => self.presorted_window(&node.slots, window, input, consumer),
             Step::Window { window, .. } => self.window(&node.slots, window, input, consumer),
-            Step::Hash { keys, probes } => self.probe(node, keys, probes, input, consumer),
+            Step::Hash { is_lazy: true, .. } if self.may_pass(node, input) => {
+                self.pass(node, input, consumer)
+            }
+            Step::Hash { keys, probes, .. } => self.probe(node, keys, probes, input, consumer),
         }
     }
 
