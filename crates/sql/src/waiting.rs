@@ -173,6 +173,17 @@ impl StatementContext {
         }
     }
 
+    /// For `work` that evaluates one expression for several values of a row: its calls of routines are told apart by their arguments.
+    pub fn for_several_values<T>(&self, work: impl FnOnce() -> T) -> T {
+        let Some(calls) = &self.calls else {
+            return work();
+        };
+        let before = std::mem::replace(&mut calls.row.lock().by_arguments, true);
+        let done = work();
+        calls.row.lock().by_arguments = before;
+        done
+    }
+
     /// The same as [`StatementContext::answer`] for a routine.
     pub fn routine_answer(&self, callee: &Arc<Callee>, arguments: &[Datum]) -> Result<Datum> {
         if trial::is_only_way() {

@@ -117,8 +117,19 @@ impl Interval {
 
     /// Multiplies each part; fractions of months go to days, of days to time.
     pub fn checked_mul(&self, factor: f64) -> Result<Interval> {
-        let months = f64::from(self.months) * factor;
-        let days = f64::from(self.days) * factor;
+        self.scaled(|part| part * factor)
+    }
+
+    pub fn checked_div(&self, divisor: f64) -> Result<Interval> {
+        if divisor == 0.0 {
+            return Err(Error::new(SqlState::DIVISION_BY_ZERO, "division by zero"));
+        }
+        // Parts are divided, not multiplied by a reciprocal: 1/3 is not exact.
+        self.scaled(|part| part / divisor)
+    }
+
+    fn scaled(&self, scale: impl Fn(f64) -> f64) -> Result<Interval> {
+        let (months, days) = (scale(self.months.into()), scale(self.days.into()));
         let fits = |v: f64| v.is_finite() && v.abs() < 2_147_483_648.0;
         if !fits(months) || !fits(days) {
             return Err(out_of_range());
@@ -133,7 +144,7 @@ impl Interval {
             whole_days += (day_seconds / 86_400.0).trunc();
             day_seconds %= 86_400.0;
         }
-        let micros = (self.micros as f64 * factor + day_seconds * 1e6).round_ties_even();
+        let micros = (scale(self.micros as f64) + day_seconds * 1e6).round_ties_even();
         if !fits(whole_days) || micros.is_nan() || micros.abs() >= 9_223_372_036_854_775_807.0 {
             return Err(out_of_range());
         }
@@ -142,28 +153,6 @@ impl Interval {
             whole_days as i32,
             micros as i64,
         ))
-    }
-
-    pub fn checked_div(&self, divisor: f64) -> Result<Interval> {
-        if divisor == 0.0 {
-            return Err(Error::new(SqlState::DIVISION_BY_ZERO, "division by zero"));
-        }
-        // Parts are divided, not multiplied by a reciprocal: 1/3 is not exact.
-        let months = f64::from(self.months) / divisor;
-        let days = f64::from(self.days) / divisor;
-        let micros = self.micros as f64 / divisor;
-        let whole = Interval::new(months.trunc() as i32, days.trunc() as i32, 0);
-        let tidy = |v: f64| (v * 1e6).round() / 1e6;
-        let month_days = tidy((months - months.trunc()) * DAYS_PER_MONTH as f64);
-        let day_seconds = tidy((days - days.trunc() + month_days - month_days.trunc()) * 86_400.0);
-        // What is left of months and of days may be a whole day together.
-        let more_days = (day_seconds / 86_400.0).trunc();
-        let rest = (micros + (day_seconds - more_days * 86_400.0) * 1e6).round_ties_even();
-        if rest.is_nan() || rest.abs() >= 9_223_372_036_854_775_807.0 {
-            return Err(out_of_range());
-        }
-        let days = (month_days.trunc() + more_days) as i32;
-        whole.checked_add(&Interval::new(0, days, rest as i64))
     }
 
     /// Moves whole 24-hour spans of time into days.

@@ -167,6 +167,10 @@ impl Jsonb {
         if self.is_scalar() {
             return Err(invalid("cannot delete path in scalar"));
         }
+        if matches!(self, Jsonb::Array(items) if items.is_empty()) {
+            // Whatever the path is, as in PostgreSQL.
+            return Ok(self.clone());
+        }
         self.edit(path, 0, &Edit::Delete)
     }
 

@@ -57,6 +57,7 @@ fn relation_name(relation: &Relation) -> &str {
 /// expression with one is evaluated by [`crate::waiting::settled`], row after row.
 const WAITING: &[&str] = &[
     "pg_blocking_pids",
+    "pg_isolation_test_session_is_blocked",
     "pg_cancel_backend",
     "pg_terminate_backend",
     "pg_reload_conf",
@@ -309,6 +310,14 @@ fn identities(registry: &mut Registry) {
                     .iter()
                     .fold(0i64, |millis, byte| millis << 8 | i64::from(*byte));
                 Ok(Datum::TimestampTz(millis * 1000))
+            }
+            [Datum::Uuid(bytes)] if bytes[8] & 0xc0 == 0x80 && bytes[6] >> 4 == 1 => {
+                // Steps of 100 ns since 15 October 1582, with the lowest bits first (RFC 9562, section 5.1).
+                const STEPS_BEFORE_1970: i64 = 122_192_928_000_000_000;
+                let mut steps = [6, 7, 4, 5, 0, 1, 2, 3].map(|at| bytes[at]);
+                steps[0] &= 0x0f;
+                let steps = i64::from_be_bytes(steps) - STEPS_BEFORE_1970;
+                Ok(Datum::TimestampTz(steps.div_euclid(10)))
             }
             _ => Ok(Datum::Null),
         },

@@ -11,6 +11,7 @@ use super::scope::{Scope, Typed};
 use super::{Planner, type_names};
 use crate::catalog::descriptor::NamedType;
 use crate::catalog::domains::DomainUse;
+use crate::catalog::row_types::relation_of_rows;
 use crate::context::StatementContext;
 use crate::direct::scalar::{Input, Scalar};
 use crate::functions::ScalarFunction;
@@ -58,9 +59,8 @@ impl DomainRules {
                 ));
             }
             (Datum::Array(array), Some(rules)) => {
-                for element in &array.elements {
-                    rules.check(element, ctx)?;
-                }
+                let mut elements = array.elements.iter();
+                ctx.for_several_values(|| elements.try_for_each(|it| rules.check(it, ctx)))?;
             }
             (Datum::Record(record), _) => {
                 for (at, rules) in &self.fields {
@@ -107,6 +107,19 @@ impl DomainRules {
         error.fields.schema = Some(self.identity.0.clone());
         error.fields.data_type = Some(self.identity.1.clone());
         error
+    }
+
+    /// These, or those of an array whose elements have them. `None`: there is nothing to check.
+    fn for_type(self, is_array: bool) -> Option<DomainRules> {
+        match is_array {
+            _ if self.is_empty() => None,
+            true => Some(DomainRules {
+                name: format!("{}[]", self.name),
+                elements: Some(Box::new(self)),
+                ..DomainRules::default()
+            }),
+            false => Some(self),
+        }
     }
 
     fn is_empty(&self) -> bool {
@@ -181,13 +194,74 @@ impl Binder<'_> {
         self.under(value, self.planner.catalog.domain_by_oid(type_oid))
     }
 
+    /// The same for a record, or an array of them, whose fields a list of columns has declared with these types.
+    pub(super) fn with_declared_fields(
+        &mut self,
+        value: Typed,
+        fields: &[&ast::DataType],
+    ) -> Result<Typed> {
+        let domains = fields.iter().map(|it| self.planner.domain(it));
+        let domains = domains.collect::<Result<Vec<_>>>()?;
+        Ok(match self.field_rules(&value.ty, &domains)? {
+            Some(rules) => self.checked(value, rules),
+            None => value,
+        })
+    }
+
+    /// The same for a value whose fields were not checked one by one. Unlike in a cast, those of a table's row count too.
+    pub(super) fn with_checked_fields(&mut self, value: Typed) -> Result<Typed> {
+        Ok(match self.inner_rules(&value.ty, None)? {
+            Some(rules) => self.checked(value, rules),
+            None => value,
+        })
+    }
+
+    /// [`Planner::domain_rules`], also of the row type of a table.
+    fn inner_rules(
+        &self,
+        sql_type: &SqlType,
+        domain: Option<DomainUse>,
+    ) -> Result<Option<DomainRules>> {
+        let table = relation_of_rows(sql_type).and_then(|it| self.planner.catalog.table(it));
+        match (table, domain) {
+            (Some(table), None) => {
+                let domains = Vec::from_iter(table.live_columns().map(|(_, it)| it.domain));
+                self.field_rules(sql_type, &domains)
+            }
+            _ => self.planner.domain_rules(sql_type, domain),
+        }
+    }
+
+    /// Of a record or an array of them, whose fields have these domains.
+    fn field_rules(
+        &self,
+        sql_type: &SqlType,
+        domains: &[Option<DomainUse>],
+    ) -> Result<Option<DomainRules>> {
+        let mut rules = DomainRules::default();
+        if let SqlType::Composite(row) = sql_type.without_array() {
+            for (at, (field, domain)) in row.field_types().zip(domains).enumerate() {
+                let own = self.inner_rules(field, *domain)?;
+                rules
+                    .name
+                    .extend(own.iter().map(|it| format!("{at} {} ", it.name)));
+                rules.fields.extend(own.map(|own| (at, own)));
+            }
+        }
+        Ok(rules.for_type(sql_type.is_array()))
+    }
+
     fn under(&mut self, value: Typed, domain: Option<DomainUse>) -> Result<Typed> {
-        let Some(rules) = self.planner.domain_rules(&value.ty, domain)? else {
-            return Ok(value);
-        };
+        Ok(match self.planner.domain_rules(&value.ty, domain)? {
+            Some(rules) => self.checked(value, rules),
+            None => value,
+        })
+    }
+
+    fn checked(&mut self, value: Typed, rules: DomainRules) -> Typed {
         self.has_effects |= rules.waits();
         let check = CastUdf::checking(value.ty.clone(), Arc::new(rules));
-        Ok(Typed::new(check.call(value.expr), value.ty))
+        Typed::new(check.call(value.expr), value.ty)
     }
 
     fn rules(
@@ -211,18 +285,7 @@ impl Binder<'_> {
             self.rules_of(named)
         });
         COMPILING.with_borrow_mut(|open| open.remove(&named.oid));
-        let rules = rules?;
-        Ok(
-            match domain.map_or(sql_type.is_array(), |used| used.array) {
-                _ if rules.is_empty() => None,
-                true => Some(DomainRules {
-                    name: format!("{}[]", rules.name),
-                    elements: Some(Box::new(rules)),
-                    ..DomainRules::default()
-                }),
-                false => Some(rules),
-            },
-        )
+        Ok(rules?.for_type(domain.map_or(sql_type.is_array(), |used| used.array)))
     }
 
     fn rules_of(&mut self, named: &NamedType) -> Result<DomainRules> {

@@ -401,9 +401,11 @@ impl Binder<'_> {
         }
         let ty = SqlType::Composite(types::CompositeType::anonymous(fields));
         let base = Typed::new(super::binder::literal(&Datum::Null, &ty)?, ty);
+        let filled = self.populate(name, vec![base, arguments.remove(arguments.len() - 1)])?;
+        let declared = Vec::from_iter(definitions.iter().filter_map(|it| it.data_type.as_ref()));
         Ok(Some(vec![(
             None,
-            self.populate(name, vec![base, arguments.remove(arguments.len() - 1)])?,
+            self.with_declared_fields(filled, &declared)?,
         )]))
     }
 

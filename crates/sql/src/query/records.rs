@@ -343,7 +343,8 @@ impl Binder<'_> {
             false => ("record from json", base.ty.clone()),
         };
         let arguments = vec![template(row_type)?, base, document, text_literal(name)];
-        self.internal_call(function, arguments, returns)
+        let filled = self.internal_call(function, arguments, returns)?;
+        self.with_checked_fields(filled)
     }
 }
 
