@@ -244,6 +244,15 @@ impl Catalog {
         std::iter::successors(Some(table), |it| self.table(it.partition.as_ref()?.parent))
     }
 
+    /// The sequence of a partition's column, if that is an identity column in a table above it.
+    pub fn identity_above(&self, table: &Table, column: &str) -> Option<ObjectId> {
+        let parent = self.table(table.partition.as_ref()?.parent)?;
+        self.with_ancestors(parent).find_map(|above| {
+            let (_, found) = above.live_columns().find(|(_, it)| it.name == column)?;
+            found.identity.and(found.owned_sequence)
+        })
+    }
+
     /// The table for which a part of this one was written: itself, or the one above it that has the original.
     pub fn declaring<'c>(&'c self, table: &'c Arc<Table>, part: ObjectId) -> &'c Arc<Table> {
         match self

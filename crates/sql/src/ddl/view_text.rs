@@ -9,9 +9,11 @@ use super::view::{constraint_of, quoted_ident};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::*;
 use crate::query::Planner;
+use crate::query::binder::unnested;
 use crate::query::later::OpenedCall;
 use crate::query::names::{function_label, object_name, output_name};
 use crate::query::type_names::mentions;
+use crate::query::written_keys::single_keys;
 use sqlparser::ast::{self, Expr, Query, SelectItem, SetExpr, VisitorMut};
 use std::convert::Infallible;
 use std::ops::ControlFlow;
@@ -45,11 +47,11 @@ pub(super) fn name_columns(query: &mut Query, own: &[String], wanted: &[String])
         .filter(|(own, wanted)| own != wanted)
         .collect();
     // ORDER BY and GROUP BY may mean an output column by its name.
-    let means_output = |expr: &Expr| matches!(expr, Expr::Identifier(name) if renamed.iter().any(|(own, wanted)| [*own, *wanted].contains(&&ident(name))));
+    let means_output = |expr: &Expr| matches!(unnested(expr), Expr::Identifier(name) if renamed.iter().any(|(own, wanted)| [*own, *wanted].contains(&&ident(name))));
     let is_ordered = query.order_by.iter().any(|order| matches!(&order.kind, ast::OrderByKind::Expressions(keys) if keys.iter().any(|key| means_output(&key.expr))));
     if let SetExpr::Select(select) = &mut *query.body
         && !is_ordered
-        && !matches!(&select.group_by, ast::GroupByExpr::Expressions(keys, _) if keys.iter().any(means_output))
+        && !matches!(&select.group_by, ast::GroupByExpr::Expressions(keys, _) if keys.iter().flat_map(single_keys).any(means_output))
         && !matches!(&select.distinct, Some(ast::Distinct::On(keys)) if keys.iter().any(means_output))
         && let Some(values) = select
             .projection

@@ -25,6 +25,7 @@ use crate::query::coerce::CastContext;
 use crate::query::permission::Mark;
 use crate::query::planner::{AnalyzedQuery, Planner};
 use crate::query::{ChangeList, names};
+use assignments::as_one_value;
 use datafusion::common::DFSchema;
 use sqlparser::ast;
 use std::sync::Arc;
@@ -263,7 +264,7 @@ pub(super) fn plan_one(
                 cast: None,
             },
         ));
-        items.push(ast::SelectItem::UnnamedExpr(expr.clone()));
+        items.push(ast::SelectItem::UnnamedExpr(as_one_value(expr)));
         Ok(())
     })?;
     let mut condition = None;

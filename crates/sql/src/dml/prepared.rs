@@ -135,6 +135,8 @@ impl Prepared {
                 let value = assigned(planner, &expr, column, &empty, &[], &mut declared)?;
                 defaults[position] =
                     ColumnDefault::Value(needs_no_query(value, "DEFAULT expression")?);
+            } else if let Some(sequence) = planner.catalog.identity_above(table, &column.name) {
+                defaults[position] = ColumnDefault::Sequence(sequence);
             } else if table.region_column() == Some(position) {
                 let region = planner.settings.region.as_deref();
                 defaults[position] = ColumnDefault::Region(table.region_value(position, region)?);

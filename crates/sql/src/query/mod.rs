@@ -182,7 +182,7 @@ mod window_results;
 pub(crate) mod windows;
 pub(crate) mod with;
 mod working_table;
-mod written_keys;
+pub(crate) mod written_keys;
 mod xmin_order;
 mod xml;
 

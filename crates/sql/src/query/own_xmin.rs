@@ -45,6 +45,11 @@ impl Binder<'_> {
             let side = self.coerce(side, &SqlType::Int8, true)?;
             return self.before_comparison(side, other);
         }
+        if side.ty == SqlType::Oid && XID.is(&other.ty) {
+            // The `xid` columns of catalogs are of that type.
+            let digits = self.coerce(side, &SqlType::Text, true)?;
+            return self.coerce(digits, &other.ty, true);
+        }
         Ok(match is_cast_of_xid(&other.expr) {
             true => self.before_cast_to_xid(side),
             false => side,

@@ -23,15 +23,12 @@ impl WrittenKeys {
         use ast::Expr as E;
         let mut keys: Vec<&E> = Vec::new();
         if let ast::GroupByExpr::Expressions(groups, _) = &select.group_by {
-            for group in syntax::grouping_items(groups).1 {
-                match group {
-                    E::Rollup(sets) | E::Cube(sets) | E::GroupingSets(sets) => {
-                        keys.extend(sets.iter().flatten())
-                    }
-                    E::Tuple(parts) => keys.extend(parts),
-                    other => keys.push(other),
-                }
-            }
+            keys.extend(
+                syntax::grouping_items(groups)
+                    .1
+                    .iter()
+                    .flat_map(single_keys),
+            );
         }
         for key in &mut keys {
             *key = item_called(key, &select.projection).unwrap_or(*key);
@@ -83,4 +80,16 @@ fn item_called<'s>(key: &ast::Expr, items: &'s [ast::SelectItem]) -> Option<&'s 
         };
         is_meant.then_some(expr)
     })
+}
+
+/// The keys in an item of GROUP BY, which may be a list or sets of them.
+pub(crate) fn single_keys(item: &ast::Expr) -> Vec<&ast::Expr> {
+    use ast::Expr as E;
+    match item {
+        E::Rollup(sets) | E::Cube(sets) | E::GroupingSets(sets) => {
+            sets.iter().flatten().flat_map(single_keys).collect()
+        }
+        E::Tuple(parts) => parts.iter().flat_map(single_keys).collect(),
+        other => vec![other],
+    }
 }

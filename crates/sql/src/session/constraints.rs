@@ -1,7 +1,8 @@
 //! SET CONSTRAINTS.
 
 use super::Session;
-use crate::catalog::descriptor::ObjectId;
+use crate::catalog::Catalog;
+use crate::catalog::descriptor::{ObjectId, Table};
 
 use std::sync::Arc;
 use types::{Error, Result, SqlState};
@@ -82,7 +83,14 @@ impl Session {
                     .or(trigger.map(|it| it.oid))
                     .or(unique.and_then(|index| index.constraint_oid))
                 {
-                    Some(oid) => found.push(oid),
+                    Some(oid) => {
+                        found.push(oid);
+                        found.extend(
+                            unique
+                                .iter()
+                                .flat_map(|it| copies_of(&catalog, table, it.oid)),
+                        );
+                    }
                     None if deferred => {
                         return Err(Error::new(
                             SqlState::WRONG_OBJECT_TYPE,
@@ -104,4 +112,17 @@ impl Session {
             },
         ))
     }
+}
+
+/// The constraints of the copies that the partitions below a table have of one of its indexes.
+fn copies_of(catalog: &Catalog, table: &Table, index: ObjectId) -> Vec<ObjectId> {
+    let mut found = Vec::new();
+    for partition in table.partitions().filter_map(|oid| catalog.table(oid)) {
+        let copy = partition.copy_of(index);
+        if let Some(copy) = partition.indexes.iter().find(|it| Some(it.oid) == copy) {
+            found.extend(copy.constraint_oid);
+            found.extend(copies_of(catalog, partition, copy.oid));
+        }
+    }
+    found
 }

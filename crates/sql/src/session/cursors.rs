@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use syntax::{CursorOptions, FetchCount, FetchStatement, Statement};
 use txn::kv::Key;
-use types::{Datum, Error, Result, SqlState};
+use types::{Datum, Error, Result, SqlState, SqlType};
 
 impl Session {
     pub(super) async fn run_declare(
@@ -96,8 +96,16 @@ impl Session {
         Ok(Some(Source::Traced(columns, Box::new(rows))))
     }
 
-    /// Where the row is that WHERE CURRENT OF means.
-    pub(super) fn current_row(&self, cursor: &str, table: &Table) -> Result<Key> {
+    /// Where the row is that WHERE CURRENT OF means. In a routine it may name a variable, which is among `params` then.
+    pub(super) fn current_row(&self, cursor: &str, params: &[Datum], table: &Table) -> Result<Key> {
+        let variable = self
+            .routines
+            .parameter_of(cursor)
+            .and_then(|at| params.get(at));
+        let named = variable
+            .filter(|it| !it.is_null())
+            .map(|it| it.to_text(&SqlType::Text, self.format_context()));
+        let cursor = named.as_deref().unwrap_or(cursor);
         let found = self.cursors.get(cursor).ok_or_else(|| no_cursor(cursor))?;
         found.current_key(cursor, table.oid, &table.name)
     }

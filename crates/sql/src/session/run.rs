@@ -303,7 +303,7 @@ impl Session {
             if let Plan::Change(plan) = &prepared.plan
                 && let Some((cursor, table)) = plan.cursor()
             {
-                let key = self.current_row(cursor, table)?;
+                let key = self.current_row(cursor, &params, table)?;
                 params.to_mut().push(Datum::Bytea(key));
             }
             let mut ctx = self.statement_context(false)?;

@@ -123,6 +123,14 @@ fn row_values(value: &ast::Expr) -> Result<Option<Vec<ast::Expr>>> {
     }))
 }
 
+/// For a select list, in which `t.*` would stand for its columns.
+pub(in crate::dml) fn as_one_value(value: &ast::Expr) -> ast::Expr {
+    match value {
+        ast::Expr::QualifiedWildcard(..) => ast::Expr::Nested(Box::new(value.clone())),
+        other => other.clone(),
+    }
+}
+
 fn is_one_column(item: &ast::SelectItem) -> bool {
     match item {
         ast::SelectItem::UnnamedExpr(expr) | ast::SelectItem::ExprWithAlias { expr, .. } => {

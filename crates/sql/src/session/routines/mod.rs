@@ -60,6 +60,14 @@ pub(super) struct Routines {
     bodies: bodies::Bodies,
 }
 
+impl Routines {
+    /// Where the variable of this name is among the parameters of the innermost routine's statement.
+    pub fn parameter_of(&self, name: &str) -> Option<usize> {
+        let variables = self.variables.as_ref().filter(|_| !self.stack.is_empty())?;
+        Some(variables.find(&[name.into()])?.ok()?.0 - 1)
+    }
+}
+
 impl Session {
     pub(super) fn in_routine(&self) -> bool {
         !self.routines.stack.is_empty()
