@@ -9,6 +9,7 @@ use super::{prefixes, probing};
 use crate::catalog::descriptor::{Index, IndexKey, IndexKind, Table};
 use crate::catalog::locale::is_bytewise;
 use crate::dml::prepared::{compile_over, parse_expression};
+use crate::functions::ArgType;
 use crate::functions::comparison::Comparison;
 use crate::inverted::{Class, Condition, Lookup, Operator};
 use crate::overlap;
@@ -16,6 +17,7 @@ use crate::query::Planner;
 use crate::table_codec::{Access, TableCodec};
 use std::sync::Arc;
 use types::SqlType;
+use types::packed::ltree::LTREE;
 
 /// In an [`Order`], its nth expression stands as the column with this number and n more.
 pub const FIRST_SORTED: usize = FIRST_EXPRESSION / 2;
@@ -365,6 +367,12 @@ pub(super) fn operation(term: &Scalar) -> Option<(&Scalar, (&str, bool), &Scalar
             arguments,
             ..
         } if function.callee.is_none() && arguments.len() == 2 => {
+            // Between a path and an array of them, these mean that one of the elements contains or is contained.
+            let is_path = |it: &ArgType| matches!(it, ArgType::Exact(own) if LTREE.is(own));
+            let paths = function.arguments.iter().filter(|it| is_path(it)).count();
+            if paths == 1 && matches!(function.name, "op @>" | "op <@") {
+                return None;
+            }
             (function.name, &arguments[0], &arguments[1])
         }
         Scalar::Like {

@@ -1,6 +1,6 @@
 //! Functions that reach other sessions, at any node.
 
-use super::define::{Definitions, int4, int8, oid, out_of_range, text_array};
+use super::define::{Definitions, array, int4, int8, oid, out_of_range, text_array};
 use super::{Registry, Volatility};
 use crate::access::denied;
 use crate::context::StatementContext;
@@ -41,6 +41,15 @@ pub(super) fn register(registry: &mut Registry) {
             Array::from_elements(SqlType::Int4, pids.into_iter().map(Datum::Int4).collect()).into(),
         ))
     });
+    d.strict(
+        "pg_isolation_test_session_is_blocked(int4, int4[]) bool",
+        |context, args| {
+            let survey = survey(context, "pg_isolation_test_session_is_blocked")?;
+            let (blocking, others) = (survey.blocking_pids(int4(args, 0)?), array(args, 1)?);
+            let is_other = |pid: &i32| others.elements.contains(&Datum::Int4(*pid));
+            Ok(Datum::Bool(blocking.iter().any(is_other)))
+        },
+    );
     d.strict("pg_reload_conf() bool", crate::access::logins::reload);
     d.strict("pg_stat_reset() void", |context, args| {
         reset_uses(context, args).map(|_| Datum::void())

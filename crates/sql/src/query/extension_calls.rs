@@ -136,12 +136,8 @@ impl Binder<'_> {
             return Ok(Some((value, false)));
         }
         let types: Vec<SqlType> = bound.iter().map(|own| own.ty.clone()).collect();
-        if let ("populate_record", [SqlType::Composite(own), _])
-        | ("hstore", [SqlType::Composite(own)]) = (name, &types[..])
-        {
-            // A NULL has no fields to fill or to name.
-            let nulls = Typed::new(super::records::template(own)?.expr, types[0].clone());
-            bound[0] = self.special_or_call("coalesce", vec![bound[0].clone(), nulls])?;
+        if let ("populate_record", [_, _]) | ("hstore", [_]) = (name, &types[..]) {
+            bound[0] = self.with_fields(bound[0].clone())?;
         }
         let chosen = choose(overloads, &types, false)?
             .filter(|_| !found.is_overload() || types.iter().any(|ty| CITEXT.is(ty)));
@@ -154,5 +150,14 @@ impl Binder<'_> {
             None => return Err(undefined_function(name, &types)),
         };
         Ok(Some((value, is_set)))
+    }
+
+    /// A row of NULLs in the place of a NULL, which has no fields for `hstore` to fill or to name. Other types stay.
+    pub(super) fn with_fields(&mut self, row: Typed) -> Result<Typed> {
+        let SqlType::Composite(own) = &row.ty else {
+            return Ok(row);
+        };
+        let nulls = Typed::new(super::records::template(own)?.expr, row.ty.clone());
+        self.special_or_call("coalesce", vec![row, nulls])
     }
 }

@@ -404,9 +404,9 @@ impl<'p> Binder<'p> {
         if let Some(found) = self.written_operator((None, op, operand), &[&value.ty])? {
             return self.apply_operator(found, vec![value]);
         }
-        let (symbol, registry) = (operator_symbol(op)?, self.planner.registry);
-        let overloads = registry.overloads(&format!("op {symbol}u"));
-        let Some(chosen) = self.choose(overloads, std::slice::from_ref(&value.ty), true)? else {
+        let symbol = operator_symbol(op)?;
+        let overloads = self.overloads_called(&format!("op {symbol}u"));
+        let Some(chosen) = self.choose(&overloads, std::slice::from_ref(&value.ty), true)? else {
             return self.last_resort(&symbol, vec![value]);
         };
         let returns = match (&chosen.returns, chosen.arguments.first()) {
@@ -467,6 +467,11 @@ impl<'p> Binder<'p> {
         let other = |t: &SqlType| {
             !(types::packed::ltree::LTREE.is(t) || text(t) || t.is_array() || own(t) && unknown)
         };
+        let is_citext = |t: &SqlType| types::packed::citext::CITEXT.is(t);
+        if (is_citext(&left.ty) || is_citext(&right.ty)) && other(&left.ty) && other(&right.ty) {
+            let left = self.coerce(left, &SqlType::Text, true)?;
+            return Ok((left, self.coerce(right, &SqlType::Text, true)?));
+        }
         Ok(if text(&left.ty) && other(&right.ty) {
             (left, self.coerce(right, &SqlType::Text, true)?)
         } else if other(&left.ty) && text(&right.ty) {
@@ -478,12 +483,16 @@ impl<'p> Binder<'p> {
 
     /// Those of the registry and of the installed extensions.
     pub(super) fn operator_overloads(&self, symbol: &str) -> Cow<'p, [ScalarFunction]> {
-        let (planner, name) = (self.planner, operator_function(symbol));
+        self.overloads_called(&operator_function(symbol))
+    }
+
+    fn overloads_called(&self, name: &str) -> Cow<'p, [ScalarFunction]> {
+        let planner = self.planner;
         let installed = planner.catalog.extensions(planner.database).iter();
         let installed =
             installed.flat_map(|own| crate::functions::extensions::Available::named(&own.name));
-        let mut overloads = Cow::Borrowed(planner.registry.overloads(&name));
-        for more in installed.flat_map(|own| own.functions().overloads(&name)) {
+        let mut overloads = Cow::Borrowed(planner.registry.overloads(name));
+        for more in installed.flat_map(|own| own.functions().overloads(name)) {
             overloads.to_mut().push(more.clone());
         }
         overloads
@@ -493,6 +502,8 @@ impl<'p> Binder<'p> {
     pub fn operator(&mut self, symbol: &str, left: Typed, right: Typed) -> Result<Typed> {
         let (left, right) = if symbol == "||" {
             self.texts_for_concatenation(left, right)?
+        } else if symbol == "#=" {
+            (self.with_fields(left)?, right)
         } else if super::comparisons::is_pattern_operator(symbol) {
             (with_blanks(left), right)
         } else {

@@ -168,12 +168,15 @@ impl Reader<'_> {
             }
             _ => self.declared_type()?,
         };
-        if self.eat(Symbol::LeftBracket) {
+        let mut is_array = self.eat(K::Array);
+        while self.eat(Symbol::LeftBracket) {
             self.eat(TokenKind::Integer);
             self.expect(Symbol::RightBracket)?;
-        } else if !self.eat(K::Array) {
-            return Ok(declared);
+            is_array = true;
         }
-        Ok(Declared::ArrayOf(Box::new(declared)))
+        Ok(match is_array {
+            true => Declared::ArrayOf(Box::new(declared)),
+            false => declared,
+        })
     }
 }

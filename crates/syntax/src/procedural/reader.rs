@@ -243,15 +243,18 @@ impl<'t> Reader<'t> {
 
     // ---- SQL --------------------------------------------------------------------------------
 
-    /// The text up to a semicolon, a closing bracket or one of `ends`, outside of brackets and CASE.
+    /// The text up to a semicolon, a closing bracket or one of `ends`, outside of brackets, CASE and BEGIN ATOMIC.
     pub fn text_until(&mut self, ends: &[&str]) -> Result<&'t str> {
         let first = self.peek();
         let (mut brackets, mut cases, mut is_label) = (0, 0, false);
+        // The actions of a rule and the body of a routine have semicolons of their own.
+        let is_definition = self.at(K::Create);
         loop {
             let token = self.peek();
             let is_end = |end: &&str| self.token_text(token).eq_ignore_ascii_case(end);
             match token.kind {
                 TokenKind::Broken => return Err(self.unexpected()),
+                TokenKind::Symbol(Symbol::Semicolon) if is_definition && brackets + cases > 0 => {}
                 TokenKind::End | TokenKind::Symbol(Symbol::Semicolon) => break,
                 TokenKind::Symbol(Symbol::LeftParen | Symbol::LeftBracket) => brackets += 1,
                 TokenKind::Symbol(Symbol::RightParen | Symbol::RightBracket) if brackets == 0 => {
@@ -260,6 +263,9 @@ impl<'t> Reader<'t> {
                 TokenKind::Symbol(Symbol::RightParen | Symbol::RightBracket) => brackets -= 1,
                 _ if brackets > 0 || is_label => {}
                 TokenKind::Keyword(K::Case) => cases += 1,
+                TokenKind::Keyword(K::Begin) if is_definition && self.is(1, K::Atomic) => {
+                    cases += 1
+                }
                 TokenKind::Keyword(K::End) if cases > 0 => cases -= 1,
                 _ if cases == 0 && ends.iter().any(is_end) => break,
                 _ => {}

@@ -43,6 +43,14 @@ impl Hstore {
         let Datum::Array(array) = array else {
             return Ok(all);
         };
+        let refusal = match &array.dims[..] {
+            [_, columns] if columns.len != 2 => Some("array must have two columns"),
+            [_, _, _, ..] => Some("wrong number of array subscripts"),
+            _ => None,
+        };
+        if let Some(message) = refusal {
+            return Err(Error::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
+        }
         for pair in array.elements.chunks(2) {
             let [key, value] = pair else {
                 return Err(Error::new(

@@ -51,12 +51,15 @@ pub(super) fn register(d: &mut Definitions<'_>) {
     d.strict("soundex(text) text", typed!(|a: &str| soundex(a)));
     d.strict(
         "difference(text, text) int4",
-        typed!(|a: &str, b: &str| soundex(a)
-            .chars()
-            .zip(soundex(b).chars())
-            .filter(|(a, b)| a == b)
-            .count() as i32),
+        typed!(|a: &str, b: &str| difference(a, b)),
     );
+}
+
+/// In how many of their four places the codes agree. Two texts without a code agree in all.
+fn difference(a: &str, b: &str) -> i32 {
+    let (a, b) = (soundex(a), soundex(b));
+    let agrees = |at: &usize| a.as_bytes().get(*at) == b.as_bytes().get(*at);
+    (0..4).filter(agrees).count() as i32
 }
 
 fn distance(a: &str, b: &str, costs: [i32; 3]) -> Result<i32> {

@@ -24,14 +24,15 @@ pub(super) fn register(d: &mut Definitions<'_>) {
             typed!(|a: Hstore| text_array(a.pairs().map(|(_, value)| value))),
         );
     }
-    d.strict(
-        "hstore_to_array(hstore) text[]",
-        typed!(|a: Hstore| text_array(a.pairs().flat_map(|(key, value)| [Some(key), value]))),
-    );
-    d.strict(
-        "hstore_to_matrix(hstore) text[]",
-        typed!(|a: Hstore| matrix(&a)?),
-    );
+    for signature in ["hstore_to_array(hstore) text[]", "op %%u(hstore) text[]"] {
+        d.strict(
+            signature,
+            typed!(|a: Hstore| text_array(a.pairs().flat_map(|(key, value)| [Some(key), value]))),
+        );
+    }
+    for signature in ["hstore_to_matrix(hstore) text[]", "op %#u(hstore) text[]"] {
+        d.strict(signature, typed!(|a: Hstore| matrix(&a)?));
+    }
     d.strict(
         "hstore_to_jsonb(hstore) jsonb",
         typed!(|a: Hstore| a.to_jsonb()),
@@ -58,10 +59,9 @@ pub(super) fn register(d: &mut Definitions<'_>) {
 /// A row of key and value for each pair.
 fn matrix(pairs: &Hstore) -> Result<Datum> {
     let text = |it: Option<&str>| it.map_or(Datum::Null, |it| Datum::Text(it.into()));
-    let row = |(key, value): (&String, &Option<String>)| {
-        Array::from_elements(SqlType::Text, vec![text(Some(key)), text(value.as_deref())])
-    };
-    let rows: Vec<Array> = pairs.0.iter().map(row).collect();
+    let row =
+        |(key, value)| Array::from_elements(SqlType::Text, vec![text(Some(key)), text(value)]);
+    let rows: Vec<Array> = pairs.pairs().map(row).collect();
     let matrix = Array::nest(SqlType::Text, &Vec::from_iter(&rows))?;
     Ok(Datum::Array(matrix.into()))
 }

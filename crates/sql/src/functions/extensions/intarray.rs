@@ -8,9 +8,11 @@ use types::{Array, Datum, Error, Result, SqlState, SqlType};
 
 pub(super) fn register(d: &mut Definitions<'_>) {
     d.strict("intset(int4) int4[]", |_, args| list(numbers(args, 0)?));
-    d.strict("icount(int4[]) int4", |_, args| {
-        Ok(Datum::Int4(array(args, 0)?.elements.len() as i32))
-    });
+    for signature in ["icount(int4[]) int4", "op #u(int4[]) int4"] {
+        d.strict(signature, |_, args| {
+            Ok(Datum::Int4(array(args, 0)?.elements.len() as i32))
+        });
+    }
     for signature in ["sort(int4[]) int4[]", "sort_asc(int4[]) int4[]"] {
         d.strict(signature, |_, args| sorted(args, "asc"));
     }

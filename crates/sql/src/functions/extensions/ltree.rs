@@ -10,6 +10,7 @@ use types::{Datum, Error, Result, SqlState};
 pub(super) fn register(d: &mut Definitions<'_>) {
     operators(d);
     patterns(d);
+    arrays(d);
     d.strict("nlevel(ltree) int4", typed!(|a: Ltree| a.0.len() as i32));
     d.strict(
         "text2ltree(text) ltree",
@@ -37,14 +38,12 @@ pub(super) fn register(d: &mut Definitions<'_>) {
         let paths = args.iter().map(Ltree::unpack).collect::<Result<Vec<_>>>()?;
         Ok(common_ancestor(&paths).map_or(Datum::Null, |it| it.pack()))
     });
-    d.strict(
-        "index(ltree, ltree) int4",
-        typed!(|a: Ltree, b: Ltree| a
-            .0
-            .windows(b.0.len().max(1))
-            .position(|own| own == b.0)
-            .map_or(-1, |at| at as i32)),
-    );
+    for signature in ["index(ltree, ltree) int4", "index(ltree, ltree, int4) int4"] {
+        d.strict(
+            signature,
+            typed!(|a: Ltree, b: Ltree, from: Option<i32>| index(&a, &b, from.unwrap_or(0))),
+        );
+    }
 }
 
 fn operators(d: &mut Definitions<'_>) {
@@ -70,6 +69,62 @@ fn operators(d: &mut Definitions<'_>) {
     );
 }
 
+/// Whether an array has an ancestor or a descendant of a path, and the first that it has.
+fn arrays(d: &mut Definitions<'_>) {
+    d.strict(
+        "op @>(ltree[], ltree) bool",
+        typed!(|all: &Datum, path: Ltree| ancestor(all, &path)?.is_some()),
+    );
+    d.strict(
+        "op <@(ltree, ltree[]) bool",
+        typed!(|path: Ltree, all: &Datum| ancestor(all, &path)?.is_some()),
+    );
+    d.strict(
+        "op <@(ltree[], ltree) bool",
+        typed!(|all: &Datum, path: Ltree| descendant(all, &path)?.is_some()),
+    );
+    d.strict(
+        "op @>(ltree, ltree[]) bool",
+        typed!(|path: Ltree, all: &Datum| descendant(all, &path)?.is_some()),
+    );
+    d.strict(
+        "op ?@>(ltree[], ltree) ltree",
+        typed!(|all: &Datum, path: Ltree| ancestor(all, &path)?),
+    );
+    d.strict(
+        "op ?<@(ltree[], ltree) ltree",
+        typed!(|all: &Datum, path: Ltree| descendant(all, &path)?),
+    );
+    d.strict(
+        "op ?~(ltree[], lquery) ltree",
+        typed!(|all: &Datum, pattern: &Datum| first_match(all, pattern)?),
+    );
+}
+
+fn ancestor(all: &Datum, of: &Ltree) -> Result<Option<Ltree>> {
+    let all: Vec<Ltree> = unpacked(all)?;
+    Ok(all.into_iter().find(|it| of.0.starts_with(&it.0)))
+}
+
+fn descendant(all: &Datum, of: &Ltree) -> Result<Option<Ltree>> {
+    let all: Vec<Ltree> = unpacked(all)?;
+    Ok(all.into_iter().find(|it| it.0.starts_with(&of.0)))
+}
+
+/// Where `wanted` begins in `path`, or -1. A negative `from` counts from the end.
+fn index(path: &Ltree, wanted: &Ltree, from: i32) -> i32 {
+    let skipped = match usize::try_from(from) {
+        Ok(from) => from,
+        Err(_) => path.0.len().saturating_sub(from.unsigned_abs() as usize),
+    };
+    let mut parts = (0..)
+        .zip(path.0.windows(wanted.0.len().max(1)))
+        .skip(skipped);
+    parts
+        .find(|(_, part)| *part == wanted.0)
+        .map_or(-1, |(at, _)| at)
+}
+
 fn patterns(d: &mut Definitions<'_>) {
     for signature in [
         "op ~(ltree, lquery) bool",
@@ -79,7 +134,7 @@ fn patterns(d: &mut Definitions<'_>) {
     ] {
         d.strict(
             signature,
-            typed!(|paths: &Datum, patterns: &Datum| any_matches(paths, patterns)?),
+            typed!(|paths: &Datum, patterns: &Datum| first_match(paths, patterns)?.is_some()),
         );
     }
     for signature in [
@@ -90,23 +145,23 @@ fn patterns(d: &mut Definitions<'_>) {
     ] {
         d.strict(
             signature,
-            typed!(|patterns: &Datum, paths: &Datum| any_matches(paths, patterns)?),
+            typed!(|patterns: &Datum, paths: &Datum| first_match(paths, patterns)?.is_some()),
         );
     }
 }
 
 /// Either may be an array.
-fn any_matches(paths: &Datum, patterns: &Datum) -> Result<bool> {
+fn first_match(paths: &Datum, patterns: &Datum) -> Result<Option<Ltree>> {
     let paths: Vec<Ltree> = unpacked(paths)?;
     for pattern in unpacked::<Lquery>(patterns)? {
         for (done, path) in (1..).zip(&paths) {
             types::long_work::check(done)?;
             if pattern.matches(path)? {
-                return Ok(true);
+                return Ok(Some(Ltree(path.0.clone())));
             }
         }
     }
-    Ok(false)
+    Ok(None)
 }
 
 fn unpacked<T: Value>(value: &Datum) -> Result<Vec<T>> {

@@ -14,6 +14,8 @@ use crate::routines::Variables;
 use smallvec::SmallVec;
 use std::sync::Arc;
 use syntax::procedural::{Access, Target, VariableId};
+use types::packed::Value;
+use types::packed::hstore::{HSTORE, Hstore};
 use types::{Array, CompositeType, Datum, Error, Result, Row, SqlState, SqlType};
 
 impl Compiled {
@@ -219,6 +221,23 @@ impl Machine<'_> {
                     all.push(self.convert(step.clone(), own, &to)?);
                 }
                 *whole = assign_member(&all)?;
+            }
+            [Access::Subscript(_)] if HSTORE.is(of) => {
+                let (key, own) = &part.subscripts[0];
+                let key = self.convert(key.clone(), own, &SqlType::Text)?;
+                let value = self.convert(value, from, &SqlType::Text)?;
+                let mut pairs = match whole.is_null() {
+                    true => Hstore::default(),
+                    false => Hstore::unpack(whole)?,
+                };
+                let key = key.as_str().ok_or_else(|| {
+                    Error::new(
+                        SqlState::NULL_VALUE_NOT_ALLOWED,
+                        "hstore subscript in assignment must not be null",
+                    )
+                })?;
+                pairs.0.insert(key.into(), value.as_str().map(String::from));
+                *whole = pairs.pack();
             }
             path => {
                 let element = of.element_type().ok_or_else(|| {

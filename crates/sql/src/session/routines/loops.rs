@@ -52,6 +52,15 @@ impl Loop<'_> {
             _ => None,
         }
     }
+
+    /// Whether it goes over the RETURNING of a change. A commit in it would hold rows that it has not reached.
+    pub fn is_over_change(&self) -> bool {
+        let Progress::Rows(outcome) = &self.progress else {
+            return false;
+        };
+        let statement = &outcome.planned.prepared.statement;
+        matches!(statement, Statement::Change(_) | Statement::ChangeWith(_))
+    }
 }
 
 impl<'c> Machine<'c> {

@@ -74,6 +74,14 @@ impl Machine<'_> {
     }
 
     pub fn add_to_set(&mut self, value: Datum) -> Result<()> {
+        let value = match (value, &self.code.callee.returns) {
+            (Datum::Null, SqlType::Composite(row))
+                if self.code.callee.routine.language == Language::Plpgsql =>
+            {
+                row.nulls()
+            }
+            (value, _) => value,
+        };
         let budget = &self.ctx.large_values;
         let memory = self.memory.get_or_insert_with(|| budget.kept_rows());
         // Twice: the caller's plan makes a column of it.

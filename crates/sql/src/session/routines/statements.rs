@@ -198,6 +198,15 @@ impl<'s> Frame<'s> {
 
     /// Runs a statement, or those of a computed text, and gives the last one's rows.
     pub async fn run_sql(&mut self, sql: &Sql) -> Result<Outcome> {
+        // What EXECUTE calls cannot end the transaction.
+        let may_commit = self.may_commit;
+        self.may_commit &= matches!(sql, Sql::Static(_));
+        let outcome = self.prepare_and_run(sql).await;
+        self.may_commit = may_commit;
+        outcome
+    }
+
+    async fn prepare_and_run(&mut self, sql: &Sql) -> Result<Outcome> {
         let (planned, params) = self.prepare(sql).await?;
         if let (Sql::Static(_), Some(columns)) = (sql, &planned.prepared.columns)
             && let Some(value) = self.evaluate_at_once(&planned)?

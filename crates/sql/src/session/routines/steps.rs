@@ -2,6 +2,7 @@
 
 use super::code::{Guard, Instruction, Op};
 use super::frame::{Deep, Frame};
+use super::loops::Loop;
 use super::machine::{Operand, Stop};
 use crate::session::prepared::Plan;
 use crate::session::transaction::BlockState;
@@ -216,6 +217,12 @@ impl<'s> Frame<'s> {
         if !self.may_commit {
             return Err(Error::new(SqlState::INVALID_TRANSACTION_TERMINATION, "invalid transaction termination")
                 .hint("Only CALL and DO can end a transaction, and not within a transaction block or a block with EXCEPTION."));
+        }
+        if self.loops.iter().any(Loop::is_over_change) {
+            return Err(Error::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                "cannot perform transaction commands inside a cursor loop that is not read-only",
+            ));
         }
         let session = &mut *self.session;
         let modes = session.modes_to_chain(chain);
