@@ -46,6 +46,8 @@ use types::{Datum, Error, Result, Row, SqlState, SqlType};
 
 /// Rows beyond its LIMIT that a traced query is asked for at first: others may have locked some.
 const SPARE_ROWS: usize = 16;
+/// Locks that other nodes are asked for in one exchange.
+const KEYS_AHEAD: usize = 128;
 /// If those were not enough, it is asked for so many times as many, and beyond the maximum for all.
 const GROWTH: usize = 8;
 const MAX_ASKED_ROWS: usize = 10_000;
@@ -353,16 +355,8 @@ impl TracedRows {
                 break;
             };
             self.run.ctx.pace().await?;
-            let ahead = self.rows_ahead();
-            if ahead > 1 {
-                for source in &self.run.query.sources {
-                    if let Some((mode, _)) = source.lock {
-                        let next = std::iter::once(&row).chain(self.found.ready()).take(ahead);
-                        let next = next.filter_map(|row| source.identity.key(row));
-                        let next = txn.far_rows(next, mode);
-                        txn.lock_ahead(next, mode).await?;
-                    }
-                }
+            if let Some((keys, mode)) = self.locks_ahead(txn, &row) {
+                txn.lock_ahead(keys, mode).await?;
             }
             let (run, locked) = (&self.run, &mut self.locked);
             let found = self.groups.lock(run, txn, runtime, row, locked).await?;
@@ -370,6 +364,24 @@ impl TracedRows {
             self.was_last_given = !self.locked.is_empty();
         }
         Ok(None)
+    }
+
+    /// The locks of this row and the next ones, in the order in which they would be taken one by one. `None`: that would spare no exchange.
+    fn locks_ahead(&self, txn: &Transaction, row: &Row) -> Option<(Vec<Key>, LockMode)> {
+        let sources = || self.run.query.sources.iter().filter(|it| it.lock.is_some());
+        let mut modes = sources().filter_map(|it| Some(it.lock?.0));
+        let (ahead, mode) = (self.rows_ahead(), modes.next()?);
+        let mut own = sources().filter_map(|it| it.identity.key(row));
+        if ahead < 2 || modes.any(|it| it != mode) || !own.any(|key| txn.is_far(&key, mode)) {
+            return None;
+        }
+        let rows = std::iter::once(row)
+            .chain(self.found.ready())
+            .take(ahead.min(KEYS_AHEAD));
+        let keys = rows.flat_map(|row| sources().filter_map(|it| it.identity.key(row)));
+        let mut seen = BTreeSet::new();
+        let keys = Vec::from_iter(keys.filter(|key| seen.insert(key.clone())).take(KEYS_AHEAD));
+        Some((keys, mode))
     }
 
     /// How many of the next rows may be locked together: none that could lie beyond the LIMIT.
