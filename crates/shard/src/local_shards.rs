@@ -526,6 +526,10 @@ impl ShardServer for LocalShards {
         self.locks.unlock(txn, keys);
     }
 
+    fn weaken(&self, txn: TxnId, keys: &[Key], mode: LockMode) {
+        self.locks.weaken(txn, keys, mode);
+    }
+
     fn unlock_all(&self, txn: TxnId) {
         self.replicas.shared.release([txn]);
     }

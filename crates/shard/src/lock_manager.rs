@@ -187,6 +187,12 @@ impl LockManager {
         state.wake(granted);
     }
 
+    pub fn weaken(&self, txn: TxnId, keys: &[Key], mode: LockMode) {
+        let mut state = self.state.lock();
+        let granted = state.table.weaken(txn, keys, mode);
+        state.wake(granted);
+    }
+
     pub fn unlock_all(&self, transactions: impl IntoIterator<Item = TxnId>) {
         let mut state = self.state.lock();
         for txn in transactions {

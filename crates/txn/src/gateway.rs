@@ -345,6 +345,10 @@ impl Shards for Gateway {
         self.shared.unlock(txn, keys);
     }
 
+    fn weaken(&self, txn: TxnId, keys: &[Key], mode: LockMode) {
+        self.shared.weaken(txn, keys, mode);
+    }
+
     fn holds_only(&self, txn: TxnId, keys: &[Key]) {
         self.shared.touched.forget_unused_leases(txn, keys);
     }

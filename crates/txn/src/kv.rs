@@ -575,6 +575,9 @@ pub trait Shards: Send + Sync + 'static {
     /// Releases these locks (rollback to savepoint).
     fn unlock(&self, txn: TxnId, keys: &[Key]);
 
+    /// Those of these locks that are stronger than `mode` become so. Nothing relies on that: they may also stay as they are.
+    fn weaken(&self, _txn: TxnId, _keys: &[Key], _mode: LockMode) {}
+
     /// After [`Shards::unlock`]: `txn` holds and waits for no key but these. Where none of them lies, its commit depends on no lease.
     fn holds_only(&self, _txn: TxnId, _keys: &[Key]) {}
 

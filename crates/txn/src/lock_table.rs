@@ -14,7 +14,8 @@
 //! | Exclusive       | ✗     | ✗        | ✗     | ✗           | ✗      | ✗         |
 //!
 //! Each mode conflicts with all that the mode before it conflicts with, so modes are ordered by
-//! strength and a transaction holds one mode a key: the strongest that it was granted.
+//! strength and a transaction holds one mode a key: the strongest that it was granted, unless it has given some of
+//! that back ([`LockTable::weaken`]).
 //!
 //! Who inserts, deletes or changes a key holds it `Exclusive`; so an insertion that finds the key taken learns by
 //! `Probe` whether it will stay so, and does not wait for those who have locked the row, or change the rest of it.

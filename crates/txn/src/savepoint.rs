@@ -130,7 +130,13 @@ impl WriteBuffer {
 
     /// Whether a rollback to a savepoint would have to release the locks that are taken now.
     pub(crate) fn must_release_locks(&self) -> bool {
-        self.savepoints.iter().any(|it| !it.may_keep_locks)
+        self.savepoint_of_locks().is_some()
+    }
+
+    /// The last savepoint to which a rollback has to restore the locks.
+    pub(crate) fn savepoint_of_locks(&self) -> Option<SavepointId> {
+        let last = self.savepoints.iter().rfind(|it| !it.may_keep_locks);
+        last.map(|it| it.id)
     }
 
     /// The last savepoint, if it was set in the present period.

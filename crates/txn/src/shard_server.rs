@@ -341,6 +341,9 @@ pub trait ShardServer: Send + Sync {
 
     fn unlock(&self, shard: ShardId, txn: TxnId, keys: &[Key]);
 
+    /// See [`crate::kv::Shards::weaken`].
+    fn weaken(&self, _txn: TxnId, _keys: &[Key], _mode: LockMode) {}
+
     /// All locks of `txn` in all shards of this store.
     fn unlock_all(&self, txn: TxnId);
 

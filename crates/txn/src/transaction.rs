@@ -29,6 +29,7 @@
 
 mod ahead;
 mod large;
+mod locking;
 mod many_rows;
 mod nested;
 mod preparing;
@@ -44,8 +45,7 @@ use crate::budget::Charge;
 use crate::coordinator::Shared;
 use crate::fresh::FreshRows;
 use crate::kv::{
-    CommitRequest, Committed, Isolation, Key, LockMode, ScanPage, ScanRequest, Span, Staged, TxnId,
-    Value, WaitPolicy,
+    CommitRequest, Committed, Isolation, Key, ScanPage, ScanRequest, Span, Staged, TxnId, Value,
 };
 use crate::merge::merge;
 use crate::overlay::Overlay;
@@ -53,6 +53,7 @@ use crate::read_set::ReadSet;
 use crate::savepoint::{SavepointId, WriteBuffer, cost, fresh_cost};
 use crate::snapshots::Slot;
 use ahead::KnownRows;
+use locking::{Note, Strengthened};
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 use types::env::ScratchFile;
@@ -60,8 +61,6 @@ use types::{Error, MaybeReady, Result, SqlState, Timestamp, long_work};
 
 /// Memory of a remembered lock beside its key, or of a span that was read.
 const NOTE_BYTES: usize = 96;
-/// The locks of a short transaction are noted without growing.
-const USUAL_LOCKS: usize = 14;
 /// Batches of new rows refused in a row before a transaction goes row by row for good: its rows
 /// exist already, or their order has nothing to do with their keys.
 const FRESH_REFUSALS: u32 = 3;
@@ -117,8 +116,10 @@ pub struct Transaction {
     staged: Vec<Staged>,
     /// See [`Transaction::write_page`].
     pages: Option<Arc<dyn ScratchFile>>,
-    /// Keys locked, or queued for, with the mode known to be held.
-    locks: FxHashMap<Key, Option<LockMode>>,
+    /// Keys locked, or queued for.
+    locks: FxHashMap<Key, Note>,
+    /// Those that were asked for in a stronger mode behind a savepoint, in that order.
+    strengthened: Vec<Strengthened>,
     /// The same keys in the order in which they were first asked for.
     lock_log: Vec<Key>,
     /// `false`: they have been too many. Locks of further rows are not noted, and so held until the end.
@@ -166,6 +167,7 @@ impl Transaction {
             pages: None,
             notes_rows: true,
             locks: FxHashMap::default(),
+            strengthened: Vec::new(),
             lock_log: Vec::new(),
             locks_before_statement: 0,
             fresh_refused: 0,
@@ -361,54 +363,6 @@ impl Transaction {
         self.write(key.into(), None)
     }
 
-    /// Takes or strengthens a lock. `Ok(false)` only under [`WaitPolicy::SkipLocked`].
-    ///
-    /// A table is locked by its own key: statements that write rows take `KeyShare`, which all may
-    /// hold at once; `CREATE INDEX` takes `Share` against `NoKeyUpdate`; DDL takes `Update`.
-    pub fn lock(
-        &mut self,
-        key: &[u8],
-        mode: LockMode,
-        policy: WaitPolicy,
-    ) -> MaybeReady<Result<bool>> {
-        let known = self.locks.get(key).copied();
-        if known.flatten() >= Some(mode) || self.known.holds(key, mode) {
-            return MaybeReady::ready(Ok(true));
-        }
-        if known.is_none()
-            && let Err(error) = self.pay_notes(key.len() + NOTE_BYTES)
-        {
-            return MaybeReady::ready(Err(error));
-        }
-        self.asked_for_locks = true;
-        let answer = self.shared.shards.lock(self.id, key, mode, policy);
-        let held = match &answer {
-            MaybeReady::Ready(Some(Ok(true))) => Some(mode),
-            MaybeReady::Ready(_) => return answer,
-            // Perhaps granted later, perhaps not; the next call for it asks the shard again.
-            MaybeReady::Pending(_) => known.flatten(),
-        };
-        self.note_lock(key, held);
-        answer
-    }
-
-    /// That the key is locked, or asked for. Its memory is paid for.
-    fn note_lock(&mut self, key: &[u8], held: Option<LockMode>) {
-        match self.locks.get_mut(key) {
-            Some(note) => *note = held,
-            None if !self.notes_rows && types::key::is_row_lock(key) => {}
-            None => {
-                if self.lock_log.capacity() == 0 {
-                    self.lock_log.reserve(USUAL_LOCKS);
-                    self.locks.reserve(USUAL_LOCKS);
-                }
-                let key = Key::copy_from_slice(key);
-                self.lock_log.push(key.clone());
-                self.locks.insert(key, held);
-            }
-        }
-    }
-
     /// Whether batches of new rows are worth a try.
     pub fn takes_fresh(&self) -> bool {
         self.may_write()
@@ -508,14 +462,17 @@ impl Transaction {
     pub fn release_savepoint(&mut self, savepoint: SavepointId) -> Result<()> {
         let freed = self.buffer.release(savepoint).ok_or_else(no_savepoint)?;
         self.charge.remove(freed);
+        if !self.buffer.must_release_locks() {
+            self.strengthened.clear();
+        }
         Ok(())
     }
 
-    /// Undoes what was written since, and releases the locks first taken since. The savepoint
-    /// stays set. A lock that was strengthened since keeps its strength.
+    /// Undoes what was written since, and makes its locks what they were. The savepoint stays set.
     pub fn rollback_to(&mut self, savepoint: SavepointId) -> Result<()> {
         let locks = self.undo_writes_to(savepoint)?;
         self.unlock_since(locks);
+        self.weaken_since(savepoint);
         Ok(())
     }
 
@@ -629,6 +586,7 @@ impl Transaction {
                 self.buffer.clear(),
                 std::mem::take(&mut self.reads),
                 std::mem::take(&mut self.locks),
+                std::mem::take(&mut self.strengthened),
                 std::mem::take(&mut self.lock_log),
             );
             match self.charge.is_large() {

@@ -104,7 +104,7 @@ impl Session {
             let working = active.working.as_ref();
             working.is_some_and(|it| it.changes.contains_key(&oid))
                 || matches!(catalog.relation(oid), Some(Relation::Table(_)))
-                    && active.txn.has_asked_for(&table_lock_key(oid))
+                    && active.txn.has_asked(&table_lock_key(oid))
         };
         let has_made = active.claim.as_ref().is_some_and(|it| it.is_used());
         Ok(has_made

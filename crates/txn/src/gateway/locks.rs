@@ -9,6 +9,7 @@ use crate::shard_server::{Answer, Failure, Granted, LeaseId, ShardServer};
 use sharding::ShardId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use types::{MaybeReady, Result, StoreId};
 
 /// A lock request, of one key or of fresh ones.
@@ -227,6 +228,16 @@ impl Shared {
                 } else {
                     self.server(touch.store).unlock(shard, txn, &keys);
                 }
+            }
+        }
+    }
+
+    /// Each store at which it has locks passes over the keys of the others.
+    pub(super) fn weaken(&self, txn: TxnId, keys: &[Key], mode: LockMode) {
+        let is_understood = !self.may_meet_0_1.load(Ordering::Relaxed);
+        for store in stores(&self.touched.of(txn)) {
+            if is_understood || store == self.store {
+                self.server(store).weaken(txn, keys, mode);
             }
         }
     }

@@ -3,7 +3,7 @@
 use super::{
     BATCHED_LOCK_BYTES, FEW_LOCKS, Key, LOCK_OVERHEAD_BYTES, LockTable, RELEASED_AT_ONCE, Ticket,
 };
-use crate::kv::TxnId;
+use crate::kv::{LockMode, TxnId};
 use rustc_hash::FxHashSet;
 use std::sync::Arc;
 
@@ -40,6 +40,22 @@ impl LockTable {
         }
         for key in released {
             self.drop_holder(txn, &key, &mut granted);
+        }
+        granted
+    }
+
+    /// Makes these locks of `txn` no stronger than `mode`, but for those it holds in a batch. Returns who is granted because of it.
+    pub fn weaken(&mut self, txn: TxnId, keys: &[impl AsRef<[u8]>], mode: LockMode) -> Vec<Ticket> {
+        let mut granted = Vec::new();
+        for key in keys.iter().map(AsRef::as_ref) {
+            if self.held(txn, key) <= Some(mode) || self.batch_holder(key) == Some(txn) {
+                continue;
+            }
+            let (key, entry) = self.entry(key);
+            if let Some(at) = entry.held_by(txn) {
+                entry.holders[at].1 = mode;
+            }
+            self.advance(&key, &mut granted);
         }
         granted
     }

@@ -464,6 +464,15 @@ impl ShardServer for RemoteShards {
         }
     }
 
+    fn weaken(&self, txn: TxnId, keys: &[Key], mode: LockMode) {
+        self.tell(&Notice::Weaken {
+            call: self.next_call(),
+            txn,
+            keys: keys.to_vec(),
+            mode,
+        });
+    }
+
     fn unlock_all(&self, txn: TxnId) {
         let now = self.link.node.now();
         let call = self.next_call();

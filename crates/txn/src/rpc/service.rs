@@ -131,6 +131,15 @@ impl Service {
                 holders.releasable(txn, call, &mut keys);
                 self.shards.unlock(shard, txn, &keys);
             }),
+            Some(Notice::Weaken {
+                call,
+                txn,
+                mut keys,
+                mode,
+            }) => self.holders(from, |holders| {
+                holders.releasable(txn, call, &mut keys);
+                self.shards.weaken(txn, &keys, mode);
+            }),
             Some(Notice::UnlockAll { call, txn, now }) => {
                 self.node.observe_call(now);
                 self.end(from, txn, call);

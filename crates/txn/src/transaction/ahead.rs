@@ -128,7 +128,7 @@ impl Transaction {
             let granted = self.lock(key, LockMode::KeyShare, policy).await?;
             if granted && !self.holds(key, LockMode::KeyShare) {
                 // Another node has granted it: the next statement need not ask again.
-                self.note_lock(key, Some(LockMode::KeyShare));
+                self.note_lock(key, LockMode::KeyShare, true);
             }
         }
         // Without the tables' locks, which lie in another shard, the rest may take one exchange.
@@ -210,9 +210,8 @@ impl Transaction {
             return Ok(None);
         };
         // If this future is dropped, the locks may be granted all the same.
-        for (key, _) in &locks {
-            let held = self.locks.get(*key).copied().flatten();
-            self.note_lock(key, held);
+        for (key, mode) in &locks {
+            self.note_lock(key, *mode, false);
         }
         self.statements = self.statements.saturating_add(1);
         let (taken, found) = match answer.await {
@@ -224,7 +223,7 @@ impl Transaction {
             // The row may have been skipped: see `Opened::point`.
             match found.is_none() && row.is_some_and(|(row, _)| row == *key) {
                 true => self.let_go(key),
-                false => self.note_lock(key, Some(*mode)),
+                false => self.note_lock(key, *mode, true),
             }
         }
         if let (Some(point), Some(version)) = (point, found) {
@@ -261,17 +260,6 @@ impl Transaction {
             self.take_snapshot(scope).await?;
         }
         Ok(())
-    }
-
-    /// Whether any lock of the key was asked for.
-    pub fn has_asked(&self, key: &[u8]) -> bool {
-        self.locks.contains_key(key)
-    }
-
-    /// Whether the lock is known to be held, without asking.
-    pub fn holds(&self, key: &[u8], mode: LockMode) -> bool {
-        let held = self.locks.get(key).copied().flatten();
-        held.is_some_and(|held| held >= mode)
     }
 
     /// Locks a row, then reads its newest committed version (or the own write). Under REPEATABLE
@@ -425,11 +413,10 @@ impl Transaction {
         let Some(answer) = asked else {
             return Ok(None);
         };
-        let known = self.locks.get(key).copied();
-        if known.is_none() {
+        if !self.has_asked(key) {
             self.pay_notes(key.len() + NOTE_BYTES)?;
         }
-        self.note_lock(key, known.flatten());
+        self.note_lock(key, mode, false);
         Ok(Some(answer.map(|opened| Ok(opened?.point))))
     }
 }

@@ -5,7 +5,7 @@
 //! ```text
 //!   the first rows, as far as they lie in one shard ──all granted──► the others, all shards at once ──► what lies behind a refusal is given back
 //! ```
-//! A lock cannot be made weaker again. That of a row is therefore strengthened only when all before it are granted.
+//! Only a rollback makes a lock weaker again. That of a row is therefore strengthened only when all before it are granted.
 //! A transaction that is too large to note its locks gives none back.
 
 use super::ahead::ROWS_AHEAD;
@@ -97,10 +97,13 @@ impl Transaction {
         let mut asked_before = Vec::with_capacity(keys.len());
         for (key, _) in keys {
             asked_before.push(self.locks_asked());
-            if !self.has_asked(key) && !self.buffer.writes().may_hold(key) {
+            if !self.has_asked(key) {
+                if self.buffer.writes().may_hold(key) {
+                    continue;
+                }
                 self.pay_notes(key.len() + NOTE_BYTES)?;
-                self.note_lock(key, None);
             }
+            self.note_lock(key, mode, false);
         }
         let mut answers = self.ask_shards(keys, mode).await?;
         for ((key, shard), asked) in keys.iter().zip(asked_before) {
@@ -121,8 +124,8 @@ impl Transaction {
                 self.unlock_since(asked);
                 return Ok(false);
             }
-            if let Some(held) = self.locks.get_mut(key) {
-                *held = Some(mode).max(*held);
+            if self.has_asked(key) {
+                self.note_lock(key, mode, true);
             }
         }
         Ok(true)

@@ -112,12 +112,7 @@ impl Transaction {
         )))
     }
 
-    /// Whether it has the key's lock, or may have.
-    pub fn has_asked_for(&self, key: &[u8]) -> bool {
-        self.locks.contains_key(key)
-    }
-
-    /// Whether it first did so after [`Transaction::locks_asked`] gave this number.
+    /// Whether it first asked for the key after [`Transaction::locks_asked`] gave this number.
     pub fn has_asked_since(&self, asked: usize, key: &[u8]) -> bool {
         self.lock_log.iter().skip(asked).any(|it| it[..] == *key)
     }

@@ -50,6 +50,8 @@ const UNLOCK: u8 = 0x3c;
 const UNLOCK_ALL: u8 = 0x3d;
 const LEAVE: u8 = 0x3e;
 const LOCK_ROWS: u8 = 0x3f;
+// All are taken, but a notice is never read as a request.
+const WEAKEN: u8 = LOCK;
 
 /// [`WaitPolicy`] with the time that is left in place of an instant of the asker's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

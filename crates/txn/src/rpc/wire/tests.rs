@@ -331,6 +331,14 @@ fn notice() -> impl Strategy<Value = Notice> {
         }),
         (any::<u64>(), txn(), any::<u64>().prop_map(Timestamp))
             .prop_map(|(call, txn, now)| Notice::UnlockAll { call, txn, now }),
+        (any::<u64>(), txn(), vec(bytes(), 0..4), mode()).prop_map(|(call, txn, keys, mode)| {
+            Notice::Weaken {
+                call,
+                txn,
+                keys,
+                mode,
+            }
+        }),
         (shard(), txn()).prop_map(|(shard, txn)| Notice::Forget { shard, txn }),
         any::<u64>().prop_map(|call| Notice::Leave { call }),
         (any::<u64>(), timestamp()).prop_map(|(name, at)| Notice::Sequenced { name, at }),

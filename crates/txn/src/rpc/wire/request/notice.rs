@@ -1,7 +1,7 @@
 //! Messages that need no answer, and their bytes.
 
-use super::{FORGET, LEAVE, SEQUENCED, UNLOCK, UNLOCK_ALL};
-use crate::kv::{Key, TxnId};
+use super::{FORGET, LEAVE, SEQUENCED, UNLOCK, UNLOCK_ALL, WEAKEN};
+use crate::kv::{Key, LockMode, TxnId};
 use crate::rpc::wire::fields::*;
 use bytes::Bytes;
 use sharding::ShardId;
@@ -17,6 +17,14 @@ pub enum Notice {
         shard: ShardId,
         txn: TxnId,
         keys: Vec<Key>,
+    },
+    /// See [`crate::kv::Shards::weaken`].
+    Weaken {
+        /// As that of [`Notice::Unlock`].
+        call: u64,
+        txn: TxnId,
+        keys: Vec<Key>,
+        mode: LockMode,
     },
     UnlockAll {
         /// As that of [`Notice::Unlock`].
@@ -47,6 +55,18 @@ pub fn encode_notice(notice: &Notice) -> Bytes {
             put_varint(&mut out, shard.0);
             put_txn(&mut out, *txn);
             put_keys(&mut out, keys);
+        }
+        Notice::Weaken {
+            call,
+            txn,
+            keys,
+            mode,
+        } => {
+            out.push(WEAKEN);
+            put_varint(&mut out, *call);
+            put_txn(&mut out, *txn);
+            put_keys(&mut out, keys);
+            put_mode(&mut out, *mode);
         }
         Notice::UnlockAll { call, txn, now } => {
             out.push(UNLOCK_ALL);
@@ -81,6 +101,12 @@ pub fn decode_notice(frame: Bytes) -> Option<Notice> {
             shard: shard(&mut reader)?,
             txn: txn(&mut reader)?,
             keys: keys(&mut reader)?,
+        },
+        WEAKEN => Notice::Weaken {
+            call: reader.varint()?,
+            txn: txn(&mut reader)?,
+            keys: keys(&mut reader)?,
+            mode: mode(&mut reader)?,
         },
         UNLOCK_ALL => Notice::UnlockAll {
             call: reader.varint()?,

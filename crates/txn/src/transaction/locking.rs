@@ -1,0 +1,110 @@
+//! The locks of a transaction, as it has noted them: what it need not ask for again, and what a rollback to a savepoint restores.
+
+use super::{NOTE_BYTES, Transaction};
+use crate::kv::{Key, LockMode, WaitPolicy};
+use crate::savepoint::SavepointId;
+use std::collections::BTreeMap;
+use types::{MaybeReady, Result};
+
+/// The locks of a short transaction are noted without growing.
+const USUAL_LOCKS: usize = 14;
+
+/// Of one key. What its shard has granted lies between the two.
+#[derive(Clone, Copy)]
+pub(super) struct Note {
+    /// Known to be granted.
+    held: Option<LockMode>,
+    /// The strongest mode that was asked for.
+    asked: LockMode,
+}
+
+pub(super) struct Strengthened {
+    /// The last one at that time.
+    savepoint: SavepointId,
+    key: Key,
+    before: LockMode,
+}
+
+impl Transaction {
+    /// Takes or strengthens a lock. `Ok(false)` only under [`WaitPolicy::SkipLocked`].
+    ///
+    /// A table is locked by its own key: statements that write rows take `KeyShare`, which all may
+    /// hold at once; `CREATE INDEX` takes `Share` against `NoKeyUpdate`; DDL takes `Update`.
+    pub fn lock(
+        &mut self,
+        key: &[u8],
+        mode: LockMode,
+        policy: WaitPolicy,
+    ) -> MaybeReady<Result<bool>> {
+        let known = self.locks.get(key).map(|it| it.held);
+        if known.flatten() >= Some(mode) || self.known.holds(key, mode) {
+            return MaybeReady::ready(Ok(true));
+        }
+        if known.is_none()
+            && let Err(error) = self.pay_notes(key.len() + NOTE_BYTES)
+        {
+            return MaybeReady::ready(Err(error));
+        }
+        self.asked_for_locks = true;
+        let answer = self.shared.shards.lock(self.id, key, mode, policy);
+        match &answer {
+            MaybeReady::Ready(Some(Ok(true))) => self.note_lock(key, mode, true),
+            MaybeReady::Ready(_) => {}
+            // Perhaps granted later, perhaps not; the next call for it asks the shard again.
+            MaybeReady::Pending(_) => self.note_lock(key, mode, false),
+        }
+        answer
+    }
+
+    /// Whether any lock of the key was asked for.
+    pub fn has_asked(&self, key: &[u8]) -> bool {
+        self.locks.contains_key(key)
+    }
+
+    /// Whether the lock is known to be held, without asking.
+    pub fn holds(&self, key: &[u8], mode: LockMode) -> bool {
+        self.locks.get(key).is_some_and(|it| it.held >= Some(mode))
+    }
+
+    /// That the lock is asked for, and perhaps known to be granted. The memory of a new key is paid for.
+    pub(super) fn note_lock(&mut self, key: &[u8], mode: LockMode, is_granted: bool) {
+        let held = is_granted.then_some(mode);
+        if let Some(note) = self.locks.get_mut(key) {
+            let before = note.asked;
+            (note.held, note.asked) = (held.max(note.held), mode.max(before));
+            if mode > before
+                && let Some(savepoint) = self.buffer.savepoint_of_locks()
+            {
+                let key = Key::copy_from_slice(key);
+                self.strengthened.push(Strengthened {
+                    savepoint,
+                    key,
+                    before,
+                });
+            }
+        } else if self.notes_rows || !types::key::is_row_lock(key) {
+            if self.lock_log.capacity() == 0 {
+                self.lock_log.reserve(USUAL_LOCKS);
+                self.locks.reserve(USUAL_LOCKS);
+            }
+            let key = Key::copy_from_slice(key);
+            self.lock_log.push(key.clone());
+            self.locks.insert(key, Note { held, asked: mode });
+        }
+    }
+
+    /// Gives the locks that are left of those before the savepoint the modes that they had then.
+    pub(super) fn weaken_since(&mut self, savepoint: SavepointId) {
+        let mut by_mode: BTreeMap<LockMode, Vec<Key>> = BTreeMap::new();
+        while let Some(undone) = self.strengthened.pop_if(|it| it.savepoint >= savepoint) {
+            if let Some(note) = self.locks.get_mut(&undone.key) {
+                note.asked = undone.before;
+                note.held = note.held.min(Some(undone.before));
+                by_mode.entry(undone.before).or_default().push(undone.key);
+            }
+        }
+        for (mode, keys) in by_mode {
+            self.shared.shards.weaken(self.id, &keys, mode);
+        }
+    }
+}
