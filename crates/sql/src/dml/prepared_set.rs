@@ -8,13 +8,12 @@ use super::prepared::{Incoming, Prepared};
 use super::routing::Routing;
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{ObjectId, ReferentialAction, Table};
-use crate::catalog::routines::Trigger;
 use crate::query::planner::Planner;
 use crate::table_codec::spans_of_tables;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use txn::kv::Span;
-use types::routine::{Event, Timing};
+use types::routine::Event;
 use types::{Error, Result};
 
 /// Tables that are ready for writing.
@@ -194,13 +193,12 @@ impl Change {
         let Change::Update(Some(changed)) = self else {
             return true;
         };
-        let sets_any_column = |it: &Trigger| {
-            it.timing == Timing::Before && it.for_each_row && it.events.contains(&Event::Update)
-        };
-        let mut referenced = incoming.key.referenced_columns.iter();
-        (parent.triggers.iter()).any(|it| sets_any_column(&it.trigger))
-            || referenced
-                .any(|at| changed.contains(at) || parent.table.columns[*at].generated.is_some())
+        incoming.key.referenced_columns.iter().any(|at| {
+            let column = &parent.table.columns[*at];
+            changed.contains(at)
+                || column.generated.is_some()
+                || parent.triggers.iter().any(|it| it.may_set(&column.name))
+        })
     }
 
     /// What the key's action does to the rows that refer to a changed one. `None`: it only looks for them.

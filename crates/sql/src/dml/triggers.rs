@@ -14,7 +14,8 @@ use crate::routines::{Callee, Firing, Variables};
 use crate::waiting::settled;
 use datafusion::common::DFSchema;
 use smallvec::SmallVec;
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
 use syntax::procedural::{Header, Program};
 use types::routine::{Event, Timing};
 use types::{CompositeType, Datum, Error, Result, Row, SqlState, SqlType};
@@ -27,6 +28,8 @@ pub struct PreparedTrigger {
     relation: u32,
     function: Function,
     when: Option<(Variables, Scalar)>,
+    /// See [`Program::fields_set`].
+    fields_set: OnceLock<Option<BTreeSet<String>>>,
 }
 
 enum Function {
@@ -101,7 +104,28 @@ impl PreparedTrigger {
             relation,
             function,
             when,
+            fields_set: OnceLock::new(),
         })
+    }
+
+    /// Whether it may give a column of a row that is updated another value.
+    pub fn may_set(&self, column: &str) -> bool {
+        let trigger = &self.trigger;
+        if trigger.timing != Timing::Before
+            || !trigger.for_each_row
+            || !trigger.events.contains(&Event::Update)
+        {
+            return false;
+        }
+        let Function::Routine(callee) = &self.function else {
+            return trigger.arguments.iter().any(|it| it == column);
+        };
+        let fields = self.fields_set.get_or_init(|| {
+            let program = crate::routines::program(&callee.routine).ok()?;
+            let place = |name| program.variables.iter().position(|it| it.name == name);
+            program.fields_set(&[place("new")?, place("old")?])
+        });
+        fields.as_ref().is_none_or(|fields| fields.contains(column))
     }
 
     /// Whether it is for a statement that sets these columns.

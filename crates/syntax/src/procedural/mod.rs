@@ -6,6 +6,7 @@
 mod conditions;
 mod cursors;
 mod declarations;
+mod fields_set;
 mod reader;
 mod steps;
 
@@ -43,6 +44,8 @@ pub struct Program {
     pub conflict: Conflict,
     /// Its language is SQL.
     pub is_sql: bool,
+    /// What its steps assign to.
+    targets: Vec<Target>,
 }
 
 /// What a name means that is both a column and a variable.

@@ -236,6 +236,7 @@ impl<'t> Reader<'t> {
                 }
                 self.expect(Symbol::RightBracket)?;
             } else {
+                self.program.targets.push(target.clone());
                 return Ok(target);
             }
         }

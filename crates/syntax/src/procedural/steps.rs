@@ -146,11 +146,10 @@ impl Reader<'_> {
         if let Statement::Call(call) = &self.program.fragments[id].statement
             && let FunctionArguments::List(list) = &call.args
         {
-            let targets = list
-                .args
-                .iter()
-                .map(|it| self.argument_target(it))
-                .collect();
+            let targets = Vec::from_iter(list.args.iter().map(|it| self.argument_target(it)));
+            self.program
+                .targets
+                .extend(targets.iter().flatten().cloned());
             return Ok(Action::Call { call: id, targets });
         }
         Ok(Action::Run {
