@@ -190,3 +190,70 @@ impl VisitorMut for Renaming<'_> {
         ControlFlow::Continue(())
     }
 }
+
+/// A text in which each column has the name of its item before its own, where `found` shows that to mean the same.
+pub(super) fn qualified<T: VisitMut + Clone + PartialEq>(
+    mut text: T,
+    found: impl Fn(&T) -> Found,
+) -> Result<T> {
+    let wanted = found(&text);
+    let items = wanted.0.iter().flatten().filter_map(|it| it.0.as_deref());
+    // The planner numbers the items that share a name.
+    let items = BTreeSet::from_iter(items.map(|it| it.rsplit_once('#').map_or(it, |it| it.0)));
+    for number in 0.. {
+        crate::cancel::check()?;
+        if nth_bare_name(&mut text, number, |_| {}).is_continue() {
+            break;
+        }
+        let with = |item: &&str| {
+            let mut tried = text.clone();
+            let _ = nth_bare_name(&mut tried, number, |path| {
+                path.insert(0, quoted_ident(item))
+            });
+            (tried != text && found(&tried) == wanted).then_some(tried)
+        };
+        if let Some(longer) = items.iter().find_map(with) {
+            text = longer;
+        }
+    }
+    Ok(text)
+}
+
+/// Lets the path of a reference be changed if it is one name. Breaks if there are so many references, with longer ones.
+fn nth_bare_name(
+    text: &mut impl VisitMut,
+    mut nth: usize,
+    change: impl Fn(&mut Vec<Ident>),
+) -> ControlFlow<()> {
+    syntax::walk::expressions_mut(text, |part| match part {
+        Expr::Identifier(_) | Expr::CompoundIdentifier(_) if nth > 0 => {
+            nth -= 1;
+            ControlFlow::Continue(())
+        }
+        Expr::Identifier(name) => {
+            let mut path = vec![name.clone()];
+            change(&mut path);
+            if path.len() > 1 {
+                *part = Expr::CompoundIdentifier(path);
+            }
+            ControlFlow::Break(())
+        }
+        Expr::CompoundIdentifier(_) => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    })
+}
+
+/// The names of the columns that a relation has got.
+pub(super) fn added_columns<'c>(
+    before: &Catalog,
+    now: &'c Catalog,
+    relation: ObjectId,
+) -> Vec<&'c str> {
+    if before.relation(relation).is_none() {
+        return Vec::new();
+    }
+    let known = before.column_names(relation);
+    let mut columns = now.column_names(relation);
+    columns.retain(|(position, _)| known.iter().all(|it| it.0 != *position));
+    columns.into_iter().map(|(_, name)| name).collect()
+}

@@ -21,7 +21,7 @@ use sqlparser::ast::{
     Expr, Ident, Select, SelectItem, SelectItemQualifiedWildcardKind as Star, TableFactor,
     VisitorMut,
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use syntax::qualifiers;
@@ -168,7 +168,8 @@ impl Change<'_, '_> {
             *text = match self.condition(&condition, &policy.depends_on) {
                 // A new column, or a new name, may have taken a word that stood alone.
                 Err(error) if error.state == SqlState::FEATURE_NOT_SUPPORTED => {
-                    self.condition(&self.qualified(condition)?, &policy.depends_on)?
+                    let found = |it: &Expr| self.found(self.before, self.old, it, |_| true);
+                    self.condition(&sources::qualified(condition, found)?, &policy.depends_on)?
                 }
                 followed => followed?,
             }
@@ -188,32 +189,6 @@ impl Change<'_, '_> {
         sources::found(self.d, catalog, wanted, |planner| {
             (planner.columns_read(&from, Some(condition), &[], Noting::Named, &[])).map(drop)
         })
-    }
-
-    /// Each column gets the name of its item before its own.
-    fn qualified(&self, mut condition: Expr) -> Result<Expr> {
-        let found = |it: &Expr| self.found(self.before, self.old, it, |_| true);
-        let wanted = found(&condition);
-        let items = wanted.0.iter().flatten().filter_map(|it| it.0.as_deref());
-        // The planner numbers the items that share a name.
-        let items = BTreeSet::from_iter(items.map(|it| it.rsplit_once('#').map_or(it, |it| it.0)));
-        for number in 0.. {
-            crate::cancel::check()?;
-            if nth_bare_name(&mut condition, number, |_| {}).is_continue() {
-                break;
-            }
-            let with = |item: &&str| {
-                let mut tried = condition.clone();
-                let _ = nth_bare_name(&mut tried, number, |path| {
-                    path.insert(0, quoted_ident(item))
-                });
-                (tried != condition && found(&tried) == wanted).then_some(tried)
-            };
-            if let Some(longer) = items.iter().find_map(with) {
-                condition = longer;
-            }
-        }
-        Ok(condition)
     }
 
     fn condition(&self, original: &Expr, relations: &[ObjectId]) -> Result<Expr> {
@@ -351,30 +326,6 @@ fn full_name(catalog: &Catalog, relation: ObjectId) -> Option<[String; 2]> {
         schema_name(catalog, object.schema?).to_string(),
         object.name.to_string(),
     ])
-}
-
-/// Lets the path of a reference be changed if it is one name. Breaks if there are so many references, with longer ones.
-fn nth_bare_name(
-    condition: &mut Expr,
-    mut nth: usize,
-    change: impl Fn(&mut Vec<Ident>),
-) -> ControlFlow<()> {
-    syntax::walk::expressions_mut(condition, |part| match part {
-        Expr::Identifier(_) | Expr::CompoundIdentifier(_) if nth > 0 => {
-            nth -= 1;
-            ControlFlow::Continue(())
-        }
-        Expr::Identifier(name) => {
-            let mut path = vec![name.clone()];
-            change(&mut path);
-            if path.len() > 1 {
-                *part = Expr::CompoundIdentifier(path);
-            }
-            ControlFlow::Break(())
-        }
-        Expr::CompoundIdentifier(_) => ControlFlow::Break(()),
-        _ => ControlFlow::Continue(()),
-    })
 }
 
 /// Gives a relation another schema or name. Aliases and qualifiers with its old name all get the new one, so they still match.

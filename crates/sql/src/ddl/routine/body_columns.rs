@@ -1,4 +1,5 @@
-//! The columns that a RETURN or BEGIN ATOMIC body uses: it follows their renaming, goes with them, and keeps them from getting another type.
+//! The columns that a RETURN or BEGIN ATOMIC body uses: it follows their renaming, goes with them, keeps them from getting another type, and
+//! does not take later ones for them.
 //!
 //! Its words are found by a twin, as [`sources`] says, but among tokens, since a body is several statements. The sources also check the new
 //! text after a renaming. Where that fails, the column keeps its old name as an alias (`body_aliases`), and the other words are qualified.
@@ -27,7 +28,33 @@ use types::{Error, Result, SqlState};
 /// To be called after a definition, with the catalog from before it.
 pub(in crate::ddl) async fn follow(d: &mut DdlContext<'_>, before: &Arc<Catalog>) -> Result<()> {
     let reshaped = follow_columns(d, before).await?;
-    body_aliases::follow(d, before, &reshaped).await
+    let now = Arc::clone(d.catalog);
+    let mut added: BTreeMap<&str, Vec<ObjectId>> = BTreeMap::new();
+    for oid in &reshaped {
+        for name in sources::added_columns(before, &now, *oid) {
+            added.entry(name).or_default().push(*oid);
+        }
+    }
+    let added = Vec::from_iter(added.into_iter().map(|(name, relations)| Wanted {
+        catalog: &now,
+        relations,
+        name,
+    }));
+    for column in &added {
+        // Before the lists of aliases change, which fit only one of the two catalogs.
+        column
+            .change_routines(d, |d, routine| {
+                column.qualified_if_taken(d, before, routine)
+            })
+            .await?;
+    }
+    body_aliases::follow(d, before, &reshaped).await?;
+    for column in &added {
+        column
+            .change_routines(d, |d, routine| column.hidden_if_joined(d, routine))
+            .await?;
+    }
+    Ok(())
 }
 
 /// Rewrites the users of renamed columns, and drops those of dropped ones. Returns the relations that have got or lost columns.
@@ -241,6 +268,59 @@ impl Wanted<'_> {
             .filter(reaches)
             .cloned()
             .collect()
+    }
+
+    /// Locks only those that `change` gives another body.
+    async fn change_routines(
+        &self,
+        d: &mut DdlContext<'_>,
+        change: impl Fn(&DdlContext<'_>, &Routine) -> Result<Option<Routine>>,
+    ) -> Result<()> {
+        for known in self.routines(d) {
+            d.statement.pace().await?;
+            if change(d, &known)?.is_some() {
+                let locked = d.lock_routine(known.oid, LockMode::Update).await?;
+                if let Some(routine) = change(d, &locked)? {
+                    d.put_unchecked(Descriptor::Routine(routine))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Of a new column, which would take a word that has meant a parameter or another column.
+    fn qualified_if_taken(
+        &self,
+        d: &DdlContext<'_>,
+        before: &Arc<Catalog>,
+        routine: &Routine,
+    ) -> Result<Option<Routine>> {
+        if words_of(routine, self.name)?.is_empty() {
+            return Ok(None);
+        }
+        let [then, now] = [before, self.catalog].map(|it| plan(d, it, routine, &[self.name]));
+        if then.1.is_some() || then == now {
+            return Ok(None);
+        }
+        let mut explicit = routine.clone();
+        qualify(d, before, &mut explicit, self.name)?;
+        Ok(Some(explicit))
+    }
+
+    /// Of a new column, by which a join would go. It gets an alias.
+    fn hidden_if_joined(&self, d: &DdlContext<'_>, routine: &Routine) -> Result<Option<Routine>> {
+        if !Forms::of(routine).may_join_by(self.name) {
+            return Ok(None);
+        }
+        let (mut having, mut is_hidden) = (0, false);
+        let hidden = with_aliases(d.catalog, routine, |item| {
+            having += item.names().filter(|it| *it == self.name).count();
+            if let Some(at) = self.place_in(item).filter(|at| *at >= item.aliases.len()) {
+                item.hide(at);
+                is_hidden = true;
+            }
+        })?;
+        Ok((is_hidden && having > 1).then_some(hidden))
     }
 
     fn users(&self, d: &DdlContext<'_>) -> Result<Vec<Arc<Routine>>> {

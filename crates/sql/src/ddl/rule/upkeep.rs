@@ -7,9 +7,10 @@ use crate::catalog::descriptor::ObjectId;
 use crate::catalog::rules::Rule;
 use crate::catalog::{Catalog, Relation};
 use crate::ddl::view_text::Moved;
-use crate::ddl::{DdlContext, attached};
+use crate::ddl::{DdlContext, attached, sources};
 use crate::pg_catalog::relations::schema_name;
-use sqlparser::ast::VisitMut;
+use crate::query::Planner;
+use sqlparser::ast::{Statement, VisitMut};
 use std::sync::Arc;
 use types::{Error, Result, SqlState};
 
@@ -17,7 +18,7 @@ use types::{Error, Result, SqlState};
 type Name = [String; 2];
 
 /// To be called after a definition, with the catalog from before it.
-pub(in crate::ddl) async fn follow(d: &mut DdlContext<'_>, before: &Catalog) -> Result<()> {
+pub(in crate::ddl) async fn follow(d: &mut DdlContext<'_>, before: &Arc<Catalog>) -> Result<()> {
     let now = Arc::clone(d.catalog);
     let mut rules = now.rules(d.database).peekable();
     if rules.peek().is_none() {
@@ -51,10 +52,11 @@ pub(in crate::ddl) async fn follow(d: &mut DdlContext<'_>, before: &Catalog) -> 
     for (relation, rule) in Vec::from_iter(concerned) {
         d.statement.pace().await?;
         let written = super::columns::written_out(rule, relation, before, &now)?;
+        let written = apart_from_new_columns(d, before, relation, written)?;
         let mut renamed = Some(with_new_names(&written, before, &now)?);
         if let Some(Err(error)) = renamed.as_ref().map(|it| check(d, &now, relation, it)) {
             // It may have been invalid before, under this search path.
-            if check(d, &Arc::new(before.clone()), relation, rule).is_err() {
+            if check(d, before, relation, rule).is_err() {
                 continue;
             }
             let [_, name] = name_of(&now, relation).unwrap_or_default();
@@ -94,12 +96,46 @@ fn check(
     relation: ObjectId,
     rule: &Rule,
 ) -> Result<()> {
-    let table = match catalog.relation(relation) {
+    plan(&d.analyser.planner_for(catalog)?, relation, rule)
+}
+
+fn plan(planner: &Planner<'_>, relation: ObjectId, rule: &Rule) -> Result<()> {
+    let table = match planner.catalog.relation(relation) {
         Some(Relation::Table(table)) => table,
         Some(Relation::View(view)) => Arc::new(view.as_target()),
         _ => return Ok(()),
     };
-    crate::dml::rules::check(&d.analyser.planner_for(catalog)?, &table, rule)
+    crate::dml::rules::check(planner, &table, rule)
+}
+
+/// Qualifies the names of each action in which a column that its relations have just got would take one.
+fn apart_from_new_columns(
+    d: &DdlContext<'_>,
+    before: &Arc<Catalog>,
+    relation: ObjectId,
+    mut rule: Rule,
+) -> Result<Rule> {
+    let has_grown = |oid: &ObjectId| !sources::added_columns(before, d.catalog, *oid).is_empty();
+    if !rule.depends_on.iter().any(has_grown) {
+        return Ok(rule);
+    }
+    for at in 0..rule.body.len() {
+        let found = |catalog, action: &Statement| {
+            let mut tried = rule.clone();
+            tried.body[at] = action.to_string();
+            sources::found(
+                d,
+                catalog,
+                |_| true,
+                |planner| plan(planner, relation, &tried),
+            )
+        };
+        let action = syntax::rule::action(&rule.body[at])?;
+        if found(before, &action) != found(d.catalog, &action) {
+            rule.body[at] = sources::qualified(action, |it| found(before, it))?.to_string();
+        }
+    }
+    Ok(rule)
 }
 
 pub(super) fn name_of(catalog: &Catalog, relation: ObjectId) -> Option<Name> {
