@@ -322,14 +322,14 @@ impl Transaction {
         self.lock_and_read(key, mode, policy, at, true)
     }
 
-    /// `is_noted`: SERIALIZABLE validates the row as one that was read.
+    /// Unless it `is_read`, no change of the row is a conflict, now or at the commit.
     pub(super) fn lock_and_read(
         &mut self,
         key: &[u8],
         mode: LockMode,
         policy: WaitPolicy,
         at: Timestamp,
-        is_noted: bool,
+        is_read: bool,
     ) -> MaybeReady<Result<LockedRow>> {
         let own = match self.buffer.writes().get(key) {
             Ok(own) => own,
@@ -346,12 +346,13 @@ impl Transaction {
         // While the lock is held nobody else writes the row, but a rollback to a savepoint can
         // release it, and `KeyShare` lets others change what is not the key.
         if own.is_none()
-            && is_noted
+            && is_read
             && let Err(error) = self.note_key(key)
         {
             return MaybeReady::ready(Err(error));
         }
-        let fixed = (self.isolation != Isolation::ReadCommitted).then(|| Key::copy_from_slice(key));
+        let is_fixed = is_read && self.isolation != Isolation::ReadCommitted;
+        let fixed = is_fixed.then(|| Key::copy_from_slice(key));
         if own.is_none() {
             if let Some(known) = self.known.get(key, Some(mode)) {
                 return MaybeReady::ready(judge(known, at, fixed));

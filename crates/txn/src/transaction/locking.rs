@@ -16,6 +16,8 @@ pub(super) struct Note {
     held: Option<LockMode>,
     /// The strongest mode that was asked for.
     asked: LockMode,
+    /// The lock stands in for a read: see [`Transaction::keep_key`].
+    pub is_kept: bool,
 }
 
 pub(super) struct Strengthened {
@@ -89,7 +91,21 @@ impl Transaction {
             }
             let key = Key::copy_from_slice(key);
             self.lock_log.push(key.clone());
-            self.locks.insert(key, Note { held, asked: mode });
+            self.locks.insert(
+                key,
+                Note {
+                    held,
+                    asked: mode,
+                    is_kept: false,
+                },
+            );
+        }
+    }
+
+    /// A lock without a note is never given back.
+    pub(super) fn note_kept(&mut self, key: &[u8]) {
+        if let Some(note) = self.locks.get_mut(key) {
+            note.is_kept = true;
         }
     }
 

@@ -23,13 +23,25 @@ impl Transaction {
 
     /// The same in `KeyShare`, for a row of which only the key counts, as of a foreign key's parent. If it is there, it is given as it is
     /// now, and no change of it is a conflict: the lock keeps the key until the commit, which is the transaction's place in the serial order.
+    /// If the lock is given back before, the row counts as read.
     pub async fn keep_key(&mut self, key: &[u8], policy: WaitPolicy) -> Result<LockedRow> {
         let mode = LockMode::KeyShare;
         if self.isolation != Isolation::ReadCommitted {
-            let newest = self.lock_and_read(key, mode, policy, Timestamp::MAX, false);
-            let newest = newest.await?;
-            if newest != LockedRow::Unchanged(None) {
-                return Ok(newest);
+            let at = self.read_timestamp()?;
+            let kept = match self.lock_and_read(key, mode, policy, at, false).await? {
+                LockedRow::Skipped => return Ok(LockedRow::Skipped),
+                LockedRow::Unchanged(row) => row,
+                // A transaction that ends without writes has its place at its snapshot.
+                LockedRow::Changed(_)
+                    if self.validates() && self.shared.shards.get(key, at).await?.is_none() =>
+                {
+                    None
+                }
+                LockedRow::Changed(row) => row,
+            };
+            if kept.is_some() {
+                self.note_kept(key);
+                return Ok(LockedRow::Unchanged(kept));
             }
         }
         self.lock_row(key, mode, policy).await
@@ -98,8 +110,11 @@ impl Transaction {
     fn give_back(&mut self, keys: &[Key]) {
         for key in keys {
             self.known.forget_row(key);
-            self.locks.remove(key);
-            self.charge.remove(key.len() + NOTE_BYTES);
+            match self.locks.remove(key) {
+                // In the memory of its note.
+                Some(note) if note.is_kept && self.validates() => self.reads.add_key(key),
+                _ => self.charge.remove(key.len() + NOTE_BYTES),
+            }
         }
         self.shared.shards.unlock(self.id, keys);
         let is_log_whole = self.state == State::Active && self.notes_rows && !self.locks_batches;
