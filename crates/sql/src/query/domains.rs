@@ -210,6 +210,10 @@ impl Binder<'_> {
 
     /// The same for a value whose fields were not checked one by one. Unlike in a cast, those of a table's row count too.
     pub(super) fn with_checked_fields(&mut self, value: Typed) -> Result<Typed> {
+        // The check of a domain may fill a row that has a field of that domain.
+        if COMPILING.with_borrow(|open| !open.is_empty()) {
+            return Ok(value);
+        }
         Ok(match self.inner_rules(&value.ty, None)? {
             Some(rules) => self.checked(value, rules),
             None => value,

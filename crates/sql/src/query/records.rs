@@ -13,7 +13,7 @@ use super::overload::undefined_function;
 use super::predicates::row_items;
 use super::scope::{Relation, Typed};
 use crate::catalog::row_types::{built_in_row_type, row_type_oid};
-use datafusion::logical_expr::Operator;
+use datafusion::logical_expr::{Expr, Operator};
 use sqlparser::ast;
 use std::sync::Arc;
 use types::{CastContext, CompositeType, Datum, Error, FormatContext, Result, SqlState, SqlType};
@@ -342,9 +342,26 @@ impl Binder<'_> {
             true => ("records from json", SqlType::array_of(base.ty.clone())),
             false => ("record from json", base.ty.clone()),
         };
+        // What a base has in the fields that the document lacks is not to be checked again.
+        let is_new = is_null(&base.expr);
         let arguments = vec![template(row_type)?, base, document, text_literal(name)];
         let filled = self.internal_call(function, arguments, returns)?;
-        self.with_checked_fields(filled)
+        match is_new {
+            true => self.with_checked_fields(filled),
+            false => Ok(filled),
+        }
+    }
+}
+
+/// Whether it is the constant NULL, perhaps under the checks of its type.
+fn is_null(value: &Expr) -> bool {
+    match value {
+        Expr::ScalarFunction(call)
+            if super::CastUdf::of(&call.func).is_some_and(|it| it.rules.is_some()) =>
+        {
+            call.args.iter().all(is_null)
+        }
+        other => matches!(other, Expr::Literal(value, _) if value.is_null()),
     }
 }
 

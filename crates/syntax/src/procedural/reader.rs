@@ -249,7 +249,11 @@ impl<'t> Reader<'t> {
         let first = self.peek();
         let (mut brackets, mut cases, mut is_label) = (0, 0, false);
         // The actions of a rule and the body of a routine have semicolons of their own.
-        let is_definition = self.at(K::Create);
+        let kind = if self.is(1, K::Or) { 3 } else { 1 };
+        let is_definition = self.at(K::Create)
+            && [K::Rule, K::Function, K::Procedure]
+                .into_iter()
+                .any(|it| self.is(kind, it));
         loop {
             let token = self.peek();
             let is_end = |end: &&str| self.token_text(token).eq_ignore_ascii_case(end);

@@ -10,6 +10,7 @@ use super::volatile::REPEATED;
 use crate::direct::Scalar;
 use crate::direct::folding::may_fold;
 use crate::query::nested::contains_subquery;
+use crate::query::term_order::Risk;
 use crate::query::term_order::factored;
 use crate::rows::optimize::Demand;
 use crate::rows::plan::Step;
@@ -274,6 +275,7 @@ impl Planner<'_> {
             };
             Ok(Arc::new(Value {
                 is_hashable: hash_alike(&sql_type, &sql_type),
+                risk: Risk::of(one).max(Risk::of(other)),
                 ..Value::new(same, Vec::new())
             }))
         };

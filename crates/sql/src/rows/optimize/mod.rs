@@ -23,6 +23,7 @@ use super::plan::{Node, Operator, Order, Source, Step};
 use super::planner::Planner;
 use super::relation::{Kind, Relation};
 use super::value::{Conditions, Slot, Test, Value};
+use crate::query::term_order::Risk;
 use std::borrow::Cow;
 use std::sync::Arc;
 use types::Datum;
@@ -158,10 +159,6 @@ impl Planner<'_> {
             relation.kind,
             Kind::Source(Source::Common(..) | Source::Returned(..), _)
         );
-        let is_key = |it: &Arc<Value>| {
-            it.sides(&relation.slots).is_some()
-                && it.reads.iter().any(|slot| !relation.slots.contains(slot))
-        };
         if is_guess
             && demand.loops * cost::PASS > cost::KEEP
             && conditions
@@ -170,11 +167,10 @@ impl Planner<'_> {
         {
             return hashed.or(repeated);
         }
-        let is_table = matches!(relation.kind, Kind::Table { family: None, .. });
-        let may_be_lazy = hashed.is_some() && is_table && demand.rows.is_finite();
+        let may_end_early = hashed.is_some() && demand.rows.is_finite();
         let best = demand.cheapest([repeated, hashed])?;
         // It counts on early matches and few loops. Without them it would scan the table for each outer row.
-        if may_be_lazy && conditions.iter().any(is_key) && scans::is_whole_scan(&best) {
+        if may_end_early && scans::is_whole_scan(&best) && takes_lazy_hash(relation, conditions) {
             let lazy = self.hashed(relation, conditions, true)?;
             let estimate = best.estimate;
             return Some(Node { estimate, ..lazy });
@@ -412,6 +408,19 @@ fn safe_first(conditions: &[Arc<Value>]) -> Cow<'_, [Arc<Value>]> {
         sorted.to_mut().sort_by_key(|it| it.risk);
     }
     sorted
+}
+
+/// A hash table tests the conditions in another order, in which they must not need each other as guards.
+fn takes_lazy_hash(relation: &Relation, conditions: &[Arc<Value>]) -> bool {
+    let own = &relation.slots;
+    let is_key = |it: &Arc<Value>| {
+        it.sides(own).is_some() && it.reads.iter().any(|slot| !own.contains(slot))
+    };
+    matches!(relation.kind, Kind::Table { family: None, .. })
+        && conditions.iter().any(is_key)
+        && conditions
+            .iter()
+            .all(|it| it.risk == Risk::None && it.subqueries.is_empty())
 }
 
 /// `share` of the rows meet the conditions.

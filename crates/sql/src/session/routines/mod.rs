@@ -61,9 +61,10 @@ pub(super) struct Routines {
 }
 
 impl Routines {
-    /// Where the variable of this name is among the parameters of the innermost routine's statement.
+    /// Where the variable of this name is among the parameters of the innermost routine's statement, if that is in PL/pgSQL.
     pub fn parameter_of(&self, name: &str) -> Option<usize> {
-        let variables = self.variables.as_ref().filter(|_| !self.stack.is_empty())?;
+        let (code, _) = self.stack.last()?;
+        let variables = self.variables.as_ref().filter(|_| !code.program.is_sql)?;
         Some(variables.find(&[name.into()])?.ok()?.0 - 1)
     }
 }
