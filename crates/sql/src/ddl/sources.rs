@@ -9,8 +9,8 @@ use super::view::quoted_ident;
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{ObjectId, View};
 use crate::catalog::routines::Routine;
-use crate::query::Planner;
 use crate::query::type_names::mentions;
+use crate::query::{Planner, UNNAMED_SUBQUERY};
 use datafusion::common::Column;
 use datafusion::logical_expr::Expr as Value;
 use parking_lot::Mutex;
@@ -68,6 +68,14 @@ fn source(value: &Value) -> Source {
     // What a full join has merged is of neither side.
     let only = items.pop_first()?.filter(|_| items.is_empty());
     Some((only, value.contains_outer()))
+}
+
+/// What a text can call the items in which its names were found.
+pub(super) fn item_names(sources: &[Source]) -> BTreeSet<&str> {
+    let items = sources.iter().flatten().filter_map(|it| it.0.as_deref());
+    // The planner numbers the items that share a name.
+    let names = items.map(|it| it.rsplit_once('#').map_or(it, |it| it.0));
+    names.filter(|it| *it != UNNAMED_SUBQUERY).collect()
 }
 
 /// Whether CREATE OR REPLACE has given the column of a function another name, which it may if there is only one.
@@ -197,9 +205,7 @@ pub(super) fn qualified<T: VisitMut + Clone + PartialEq>(
     found: impl Fn(&T) -> Found,
 ) -> Result<T> {
     let wanted = found(&text);
-    let items = wanted.0.iter().flatten().filter_map(|it| it.0.as_deref());
-    // The planner numbers the items that share a name.
-    let items = BTreeSet::from_iter(items.map(|it| it.rsplit_once('#').map_or(it, |it| it.0)));
+    let items = item_names(&wanted.0);
     for number in 0.. {
         crate::cancel::check()?;
         if nth_bare_name(&mut text, number, |_| {}).is_continue() {

@@ -528,7 +528,7 @@ impl Binder<'_> {
                     None => binder.deeper(|binder| binder.query(subquery, parent)),
                 })?;
                 let bound = self.settle_unknowns(bound)?;
-                let name = name.unwrap_or_else(|| self.qualifier("unnamed subquery"));
+                let name = name.unwrap_or_else(|| self.qualifier(super::UNNAMED_SUBQUERY));
                 self.derived(bound, &name, alias.as_ref(), *lateral)
             }
             ast::TableFactor::NestedJoin {

@@ -197,7 +197,7 @@ pub(crate) use presence::WITNESS;
 pub(crate) use provider::ROW_KEY;
 pub use provider::{TableData, table_of};
 pub use runtime::Runtime;
-pub(crate) use scope::{HIDDEN, QUALIFIED, TABLE_OID};
+pub(crate) use scope::{HIDDEN, QUALIFIED, TABLE_OID, UNNAMED_SUBQUERY};
 pub(crate) use select_list::ChangeList;
 
 /// Whether a function runs a query, so that it needs more than its row.

@@ -59,6 +59,8 @@ pub(crate) struct Visible {
 
 /// Before the name of a derived table's column that is to be hidden, and in the metadata of such a field. No client can write it.
 pub(crate) const HIDDEN: &str = "\u{1}hidden ";
+/// The planner's name for a subquery in FROM that has no alias.
+pub(crate) const UNNAMED_SUBQUERY: &str = "unnamed subquery";
 
 /// Before the alias of a relation that may have no row, and whose columns are found by qualified names only. No client can write it.
 pub(crate) const QUALIFIED: &str = "\u{1}qualified ";

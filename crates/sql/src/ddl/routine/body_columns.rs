@@ -40,19 +40,29 @@ pub(in crate::ddl) async fn follow(d: &mut DdlContext<'_>, before: &Arc<Catalog>
         relations,
         name,
     }));
+    // Routines, each with a new column that qualifying has not kept out.
+    let mut taken = BTreeSet::new();
     for column in &added {
         // Before the lists of aliases change, which fit only one of the two catalogs.
-        column
-            .change_routines(d, |d, routine| {
-                column.qualified_if_taken(d, before, routine)
-            })
-            .await?;
+        let qualified = |d: &DdlContext<'_>, routine: &Routine| {
+            if !column.takes_a_word(d, before, routine)? {
+                return Ok(None);
+            }
+            let mut explicit = routine.clone();
+            qualify(d, before, &mut explicit, column.name)?;
+            if column.takes_a_word(d, before, &explicit)? {
+                taken.insert((routine.oid, column.name));
+            }
+            Ok(Some(explicit))
+        };
+        column.change_routines(d, qualified).await?;
     }
     body_aliases::follow(d, before, &reshaped).await?;
     for column in &added {
-        column
-            .change_routines(d, |d, routine| column.hidden_if_joined(d, routine))
-            .await?;
+        let hidden = |d: &DdlContext<'_>, routine: &Routine| {
+            column.hidden(d, routine, taken.contains(&(routine.oid, column.name)))
+        };
+        column.change_routines(d, hidden).await?;
     }
     Ok(())
 }
@@ -209,9 +219,7 @@ fn qualify(
     let mut texts = BTreeSet::from_iter(parameter.map(|at| (format!("${}", at + 1), true)));
     // A merged column is that of neither side.
     if !Forms::of(routine).may_join_by(name) {
-        for relation in before.iter().flatten().filter_map(|it| it.0.as_deref()) {
-            // The planner numbers the relations that share a name.
-            let relation = relation.rsplit_once('#').map_or(relation, |it| it.0);
+        for relation in sources::item_names(&before) {
             texts.insert((
                 format!("{}.{}", quote_ident(relation), quote_ident(name)),
                 false,
@@ -274,7 +282,7 @@ impl Wanted<'_> {
     async fn change_routines(
         &self,
         d: &mut DdlContext<'_>,
-        change: impl Fn(&DdlContext<'_>, &Routine) -> Result<Option<Routine>>,
+        mut change: impl FnMut(&DdlContext<'_>, &Routine) -> Result<Option<Routine>>,
     ) -> Result<()> {
         for known in self.routines(d) {
             d.statement.pace().await?;
@@ -288,30 +296,34 @@ impl Wanted<'_> {
         Ok(())
     }
 
-    /// Of a new column, which would take a word that has meant a parameter or another column.
-    fn qualified_if_taken(
+    /// Of a new column: whether a word that has meant a parameter or another column would mean it.
+    fn takes_a_word(
         &self,
         d: &DdlContext<'_>,
         before: &Arc<Catalog>,
         routine: &Routine,
-    ) -> Result<Option<Routine>> {
+    ) -> Result<bool> {
         if words_of(routine, self.name)?.is_empty() {
-            return Ok(None);
+            return Ok(false);
         }
         let [then, now] = [before, self.catalog].map(|it| plan(d, it, routine, &[self.name]));
-        if then.1.is_some() || then == now {
-            return Ok(None);
-        }
-        let mut explicit = routine.clone();
-        qualify(d, before, &mut explicit, self.name)?;
-        Ok(Some(explicit))
+        Ok(then.1.is_none() && then != now)
     }
 
-    /// Of a new column, by which a join would go. It gets an alias.
-    fn hidden_if_joined(&self, d: &DdlContext<'_>, routine: &Routine) -> Result<Option<Routine>> {
-        if !Forms::of(routine).may_join_by(self.name) {
+    /// A new column gets an alias if it still takes a word, or a join would go by it.
+    fn hidden(
+        &self,
+        d: &DdlContext<'_>,
+        routine: &Routine,
+        takes_a_word: bool,
+    ) -> Result<Option<Routine>> {
+        let forms = Forms::of(routine);
+        if !takes_a_word && !forms.may_join_by(self.name) {
             return Ok(None);
         }
+        // The other side of a natural join may be a subquery.
+        let is_needed =
+            takes_a_word || forms.has_natural_join && !words_of(routine, self.name)?.is_empty();
         let (mut having, mut is_hidden) = (0, false);
         let hidden = with_aliases(d.catalog, routine, |item| {
             having += item.names().filter(|it| *it == self.name).count();
@@ -320,7 +332,7 @@ impl Wanted<'_> {
                 is_hidden = true;
             }
         })?;
-        Ok((is_hidden && having > 1).then_some(hidden))
+        Ok((is_hidden && (is_needed || having > 1)).then_some(hidden))
     }
 
     fn users(&self, d: &DdlContext<'_>) -> Result<Vec<Arc<Routine>>> {

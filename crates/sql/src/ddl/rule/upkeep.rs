@@ -10,7 +10,7 @@ use crate::ddl::view_text::Moved;
 use crate::ddl::{DdlContext, attached, sources};
 use crate::pg_catalog::relations::schema_name;
 use crate::query::Planner;
-use sqlparser::ast::{Statement, VisitMut};
+use sqlparser::ast::{Expr, Statement, VisitMut};
 use std::sync::Arc;
 use types::{Error, Result, SqlState};
 
@@ -108,7 +108,7 @@ fn plan(planner: &Planner<'_>, relation: ObjectId, rule: &Rule) -> Result<()> {
     crate::dml::rules::check(planner, &table, rule)
 }
 
-/// Qualifies the names of each action in which a column that its relations have just got would take one.
+/// Qualifies the names of the condition, and of each action, in which a column that its relations have just got would take one.
 fn apart_from_new_columns(
     d: &DdlContext<'_>,
     before: &Arc<Catalog>,
@@ -119,15 +119,36 @@ fn apart_from_new_columns(
     if !rule.depends_on.iter().any(has_grown) {
         return Ok(rule);
     }
+    let found = |catalog: &Arc<Catalog>, tried: Rule| {
+        let plan = |planner: &Planner<'_>| plan(planner, relation, &tried);
+        sources::found(d, catalog, |_| true, plan)
+    };
+    if let Some(when) = &rule.when {
+        let found = |catalog, when: &Expr| {
+            let (when, body) = (Some(when.to_string()), Vec::new());
+            found(
+                catalog,
+                Rule {
+                    when,
+                    body,
+                    ..rule.clone()
+                },
+            )
+        };
+        let when = syntax::expression(when)?;
+        if found(before, &when) != found(d.catalog, &when) {
+            rule.when = Some(sources::qualified(when, |it| found(before, it))?.to_string());
+        }
+    }
     for at in 0..rule.body.len() {
         let found = |catalog, action: &Statement| {
-            let mut tried = rule.clone();
-            tried.body[at] = action.to_string();
-            sources::found(
-                d,
+            let body = vec![action.to_string()];
+            found(
                 catalog,
-                |_| true,
-                |planner| plan(planner, relation, &tried),
+                Rule {
+                    body,
+                    ..rule.clone()
+                },
             )
         };
         let action = syntax::rule::action(&rule.body[at])?;
