@@ -74,4 +74,9 @@ async fn a_region_reads_global_tables_by_itself_and_the_past_when_it_is_alone() 
     let refused = reader.batch_execute("INSERT INTO orders VALUES (3)").await;
     assert_eq!(state(&refused.expect_err("there is no majority")), "57P03");
     assert_eq!(number(&reader, "SELECT count(*) FROM orders").await, 2);
+    // The standing lease has ended by now. This text's plan is kept.
+    assert_eq!(number(&reader, both).await, 2 + 2 * written);
+    let report =
+        "BEGIN READ ONLY; EXPLAIN SELECT * FROM orders; PREPARE p AS SELECT 1; EXECUTE p; COMMIT";
+    reader.batch_execute(report).await.expect("a report");
 }

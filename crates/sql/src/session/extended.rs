@@ -115,7 +115,7 @@ impl Session {
             self.refuse_in_failed_block(&plan.statement)?;
             // The client may ask for its columns next.
             if run::is_planned(&plan.statement) {
-                self.see_definitions().await?;
+                self.see_definitions_for(&plan.statement).await?;
             }
             return self.cached(text, plan).await;
         }

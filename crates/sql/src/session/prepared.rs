@@ -200,12 +200,8 @@ impl Session {
         statement: Statement,
         declared: Vec<Option<SqlType>>,
     ) -> Result<Prepared> {
-        if let Statement::Query(_) = statement {
-            self.see_definitions_for_query().await?;
-        } else if run::is_planned(&statement)
-            || run::looks_names_up(&statement) && text.contains('$')
-        {
-            self.see_definitions().await?;
+        if run::is_planned(&statement) || run::looks_names_up(&statement) && text.contains('$') {
+            self.see_definitions_for(&statement).await?;
         }
         self.plan(text, statement, declared)
     }

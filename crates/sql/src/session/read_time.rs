@@ -10,6 +10,7 @@ use super::Session;
 use super::prepared::Prepared;
 use super::settings::Settings;
 use super::transaction::BlockState;
+use syntax::Statement;
 use txn::{ReadScope, ReadTime};
 use types::text::FormatContext;
 use types::timezone::TimeZone;
@@ -145,6 +146,15 @@ impl Session {
                 .minus_millis(staleness)
                 .max(self.seen),
         )
+    }
+
+    /// Brings the catalog up to where a statement is to be planned with it.
+    pub(super) async fn see_definitions_for(&mut self, statement: &Statement) -> Result<()> {
+        let is_read_only = self.active.as_ref().is_some_and(|it| it.txn.is_read_only());
+        match is_read_only || matches!(statement, Statement::Query(_)) {
+            true => self.see_definitions_for_query().await,
+            false => self.see_definitions().await,
+        }
     }
 
     /// Brings the catalog up to where a query is to be planned with it. A region that is cut off has that of a moment ago.

@@ -96,7 +96,7 @@ impl Session {
         }
         self.may_change_session(&prepared.statement)?;
         if run::looks_names_up(&prepared.statement) {
-            self.see_definitions().await?;
+            self.see_definitions_for(&prepared.statement).await?;
         }
         let profile = prepared.profile.as_ref();
         let tag = match &prepared.statement {
