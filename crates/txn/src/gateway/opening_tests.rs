@@ -257,11 +257,13 @@ fn a_row_that_a_condition_may_rule_out_is_not_waited_for_but_its_table_is() {
         Err(SqlState::LOCK_NOT_AVAILABLE)
     );
     first.rollback();
+    second.rollback();
     assert!(far.open(T1, Some(mode)).is_ok());
-    far.run(second.begin_with(&[TABLE], WaitPolicy::NoWait, scope, point))
+    let mut third = far.coordinator().begin(Isolation::ReadCommitted, false);
+    far.run(third.begin_with(&[TABLE], WaitPolicy::NoWait, scope, point))
         .expect("the row is skipped");
-    assert!(!second.has_asked(b"row"));
-    assert_eq!(far.wait(second.get(b"row")), Ok(Some("old".into())));
+    assert!(!third.has_asked(b"row"));
+    assert_eq!(far.wait(third.get(b"row")), Ok(Some("old".into())));
 }
 
 #[test]
