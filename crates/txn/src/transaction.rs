@@ -120,7 +120,7 @@ pub struct Transaction {
     locks: FxHashMap<Key, Note>,
     /// Those that were asked for in a stronger mode behind a savepoint, in that order.
     strengthened: Vec<Strengthened>,
-    /// The same keys in the order in which they were first asked for.
+    /// The keys of `locks` in the order in which they were first asked for.
     lock_log: Vec<Key>,
     /// `false`: they have been too many. Locks of further rows are not noted, and so held until the end.
     notes_rows: bool,

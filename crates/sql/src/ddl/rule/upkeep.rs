@@ -10,7 +10,7 @@ use crate::ddl::view_text::Moved;
 use crate::ddl::{DdlContext, attached, sources};
 use crate::pg_catalog::relations::schema_name;
 use crate::query::Planner;
-use sqlparser::ast::{Expr, Statement, VisitMut};
+use sqlparser::ast::VisitMut;
 use std::sync::Arc;
 use types::{Error, Result, SqlState};
 
@@ -119,44 +119,44 @@ fn apart_from_new_columns(
     if !rule.depends_on.iter().any(has_grown) {
         return Ok(rule);
     }
+    // Each part is planned without the other actions.
+    let mut bare = rule.clone();
+    bare.body.clear();
     let found = |catalog: &Arc<Catalog>, tried: Rule| {
         let plan = |planner: &Planner<'_>| plan(planner, relation, &tried);
         sources::found(d, catalog, |_| true, plan)
     };
-    if let Some(when) = &rule.when {
-        let found = |catalog, when: &Expr| {
-            let (when, body) = (Some(when.to_string()), Vec::new());
-            found(
-                catalog,
-                Rule {
-                    when,
-                    body,
-                    ..rule.clone()
-                },
-            )
-        };
-        let when = syntax::expression(when)?;
-        if found(before, &when) != found(d.catalog, &when) {
-            rule.when = Some(sources::qualified(when, |it| found(before, it))?.to_string());
-        }
+    let catalogs = [before, &*d.catalog];
+    if let Some(text) = &mut rule.when {
+        qualify(text, syntax::expression, catalogs, |catalog, when| {
+            let mut tried = bare.clone();
+            tried.when = Some(when);
+            found(catalog, tried)
+        })?;
     }
-    for at in 0..rule.body.len() {
-        let found = |catalog, action: &Statement| {
-            let body = vec![action.to_string()];
-            found(
-                catalog,
-                Rule {
-                    body,
-                    ..rule.clone()
-                },
-            )
-        };
-        let action = syntax::rule::action(&rule.body[at])?;
-        if found(before, &action) != found(d.catalog, &action) {
-            rule.body[at] = sources::qualified(action, |it| found(before, it))?.to_string();
-        }
+    bare.when.clone_from(&rule.when);
+    for text in &mut rule.body {
+        qualify(text, syntax::rule::action, catalogs, |catalog, action| {
+            let mut tried = bare.clone();
+            tried.body.push(action);
+            found(catalog, tried)
+        })?;
     }
     Ok(rule)
+}
+
+/// Changes a text only if the two catalogs find its names in different items.
+fn qualify<T: VisitMut + Clone + PartialEq + ToString>(
+    text: &mut String,
+    parse: impl Fn(&str) -> Result<T>,
+    [before, now]: [&Arc<Catalog>; 2],
+    found: impl Fn(&Arc<Catalog>, String) -> sources::Found,
+) -> Result<()> {
+    let tree = parse(text)?;
+    if found(before, tree.to_string()) != found(now, tree.to_string()) {
+        *text = sources::qualified(tree, |it| found(before, it.to_string()))?.to_string();
+    }
+    Ok(())
 }
 
 pub(super) fn name_of(catalog: &Catalog, relation: ObjectId) -> Option<Name> {
