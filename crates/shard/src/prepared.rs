@@ -52,6 +52,11 @@ pub fn touches((first, last): &(Key, Key), shard: &ShardDescriptor) -> bool {
     *last >= shard.start && shard.end.as_ref().is_none_or(|end| first < end)
 }
 
+/// Whether a transaction with these shares has keys in the shard. A refusal has no shares.
+pub fn writes_in(shards: &Shards, shard: &ShardDescriptor) -> bool {
+    shards.iter().any(|ends| touches(ends, shard))
+}
+
 /// A transaction whose outcome is not applied here.
 pub struct Open {
     pub at: Timestamp,
@@ -255,8 +260,7 @@ impl Prepared {
     /// The transactions that came with a split, and have all their keys in the other half. Their outcomes are told by key, so never
     /// here: they are to be forgotten. Of those that have ended, only the ones decided before `long_ago`; a merge may bring their keys back.
     pub fn strangers(&mut self, shard: &ShardDescriptor, long_ago: Timestamp) -> Vec<CommitName> {
-        let is_elsewhere =
-            |shards: &Shards| !shards.is_empty() && !shards.iter().any(|ends| touches(ends, shard));
+        let is_elsewhere = |shards: &Shards| !shards.is_empty() && !writes_in(shards, shard);
         let mut names = Vec::new();
         for (name, open) in &mut self.open {
             if open.is_durable && !open.is_decided && is_elsewhere(&open.shards) {

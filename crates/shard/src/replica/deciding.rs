@@ -9,7 +9,7 @@
 use super::errors::shutting_down;
 use super::{Replica, Request, Shared, State};
 use crate::command::{Command, CommitName, Outcome, Prepare};
-use crate::prepared::{Known, Open, touches};
+use crate::prepared::{Known, Open, touches, writes_in};
 use crate::store_loop::Proposal;
 use futures::channel::oneshot;
 use std::sync::Arc;
@@ -486,10 +486,10 @@ impl Replica {
             shards: open.shards.clone(),
             outcome: None,
         });
-        // Their gateways would have said long ago that all shards have them.
-        let left = now.minus_millis(PREPARE_MILLIS);
+        // Their gateways would have said long ago that all shards have them. Not the strangers: that is said by key, and so never here.
+        let (left, descriptor) = (now.minus_millis(PREPARE_MILLIS), self.descriptor());
         let ended = state.prepared.outcomes();
-        let ended = ended.filter(|it| !it.shards.is_empty() && it.decided_at < left);
+        let ended = ended.filter(|it| it.decided_at < left && writes_in(&it.shards, &descriptor));
         let ended = ended.map(|outcome| Unfinished {
             txn: TxnId(outcome.name.0),
             shards: outcome.shards.clone(),

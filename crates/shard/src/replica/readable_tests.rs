@@ -2,7 +2,7 @@
 
 use super::lapse_tests::{commit, holder, millis};
 use super::*;
-use crate::command::Prepare;
+use crate::command::{Outcome, Prepare};
 use crate::lease_end::LeaseEnd;
 use crate::prepared::Until;
 
@@ -83,4 +83,24 @@ fn a_commit_follows_an_outcome_only_while_that_is_queued_under_this_lease() {
     assert!(waits());
     decide(&replica, 1100);
     assert!(matches!(commit(&replica, 1500), Ok(Submit::Queued(..))));
+}
+
+#[test]
+fn an_old_outcome_is_told_again_but_not_by_the_half_of_a_split_that_has_none_of_its_keys() {
+    let replica = holder();
+    let outcome = |name, key: Key| Outcome {
+        name: CommitName(name),
+        commit_ts: Some(millis(1100)),
+        decided_at: millis(1100),
+        shards: [(key.clone(), key)].into(),
+        replaced: Vec::new(),
+    };
+    replica.outcome_applied(&outcome(1, KEY));
+    replica.outcome_applied(&outcome(2, "right".into()));
+    let mut left = (*replica.descriptor()).clone();
+    left.end = Some("r".into());
+    replica.set_descriptor(left);
+    replica.shared.time.observe(millis(100_000));
+    let told = replica.look_at_prepared(0).into_iter().map(|it| it.txn);
+    assert_eq!(Vec::from_iter(told), [TxnId(1)]);
 }
