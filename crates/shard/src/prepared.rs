@@ -69,6 +69,8 @@ pub struct Open {
     pub commit_ts: Option<Timestamp>,
     /// Of the monotonic clock.
     pub since_nanos: u64,
+    /// When its gateway's call came, if this lease holder is to count it as a commit: that of its first key.
+    pub uncounted_since_nanos: Option<u64>,
     pub writes_catalog: bool,
     pub catalog_before: Timestamp,
     pub reply: Option<oneshot::Sender<Result<Committed, Error>>>,
@@ -120,6 +122,7 @@ impl Open {
             is_decided: false,
             commit_ts: None,
             since_nanos,
+            uncounted_since_nanos: None,
             writes_catalog,
             catalog_before: Timestamp::ZERO,
             reply: None,
@@ -141,6 +144,7 @@ impl Open {
             is_decided: false,
             commit_ts: None,
             since_nanos: u64::MAX,
+            uncounted_since_nanos: None,
             writes_catalog: false,
             catalog_before: Timestamp::ZERO,
             reply: None,

@@ -231,3 +231,25 @@ async fn any_node_counts_the_statements_of_all_and_has_the_metrics_that_deploy_n
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commit_over_shards_counts_once() {
+    const COMMITS: u32 = 200;
+    let folder = tempfile::tempdir().expect("a folder");
+    let node = start(folder.path(), "127.0.0.1:0", "");
+    let client = node.connect().await;
+    run(&client, "CREATE TABLE t (id int4 PRIMARY KEY)").await;
+    run(&client, "SELECT phantom.split_shard('t', 0)").await;
+    let before = node.metric("phantomdb_commits_total");
+    for id in 1..=COMMITS {
+        run(&client, &format!("INSERT INTO t VALUES ({id}), (-{id})")).await;
+    }
+    // The shards hear of the last outcome after the client, and the node has some commits of its own.
+    let (began, commits) = (Instant::now(), f64::from(COMMITS));
+    while node.metric("phantomdb_commit_seconds_count") < before + commits {
+        assert!(began.elapsed() < DEADLINE, "commits are not counted");
+        tokio::time::sleep(POLL).await;
+    }
+    let counted = node.metric("phantomdb_commits_total") - before;
+    assert!((commits..2.0 * commits).contains(&counted), "{counted}");
+}

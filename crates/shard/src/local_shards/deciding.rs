@@ -103,6 +103,9 @@ impl LocalShards {
         outcome: Option<Timestamp>,
     ) -> Answer<()> {
         let told = self.replica(shard).and_then(|replica| {
+            if outcome.is_some() {
+                replica.count_commit(txn, self.clock.monotonic_nanos());
+            }
             let told = replica.decide(txn, outcome)?;
             Ok((replica, told))
         });

@@ -138,6 +138,8 @@ impl Replica {
             let mut open = Open::new(&prepare, ends.unwrap_or_default(), false, now_nanos);
             open.catalog_before = catalog_before;
             open.reply = Some(reply);
+            let is_first = (prepare.shards.first()).is_some_and(|(key, _)| self.holds_key(key));
+            open.uncounted_since_nanos = is_first.then_some(now_nanos);
             self.prepare(&mut state, &prepare, participants.begun, open)?;
             propose(Command::Prepare(prepare));
             return Ok(Submit::Queued(answer, at));

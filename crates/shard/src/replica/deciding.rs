@@ -287,6 +287,17 @@ impl Replica {
         Ok(())
     }
 
+    /// The gateway says that the transaction is committed, as it tells its client. One of its shards counts that, once.
+    pub(crate) fn count_commit(&self, txn: TxnId, now_nanos: u64) {
+        let mut state = self.state.lock();
+        let open = state.prepared.get_mut(CommitName(txn.0));
+        if let Some(since_nanos) = open.and_then(|it| it.uncounted_since_nanos.take()) {
+            let waited = crate::seconds(now_nanos.saturating_sub(since_nanos));
+            self.shared.metrics.commits.increment(1);
+            self.shared.metrics.commit_seconds.record(waited);
+        }
+    }
+
     /// See [`txn::shard_server::ShardServer::decide`].
     pub fn decide(&self, txn: TxnId, commit_ts: Option<Timestamp>) -> Result<Told<()>, Failure> {
         let name = CommitName(txn.0);
