@@ -506,18 +506,21 @@ fn apply_commands<'a>(
         Effect::Write(command) => command.writes.len() > small,
         _ => false,
     };
+    // What the batch has so far is of other shards.
+    let mut others = batch.ops.len();
     for group in effects.chunk_by(|a, b| !is_large(a) && !is_large(b)) {
         match group {
             [(_, Effect::Write(command))] if is_large(&group[0]) => {
                 for part in command.writes.chunks(batch_writes) {
                     if !batch.is_empty() {
                         write_promised(engine, std::mem::take(batch))?;
+                        others = 0;
                     }
                     mvcc::apply_sorted(engine, batch, part, command.commit_ts)?;
                 }
             }
             _ => {
-                let mut applier = Applier::new(engine, batch);
+                let mut applier = Applier::behind(engine, batch, others);
                 for (_, effect) in group {
                     match effect {
                         Effect::Write(command) => {

@@ -112,8 +112,13 @@ pub struct Applier<'a, E: Engine + ?Sized> {
 
 impl<'a, E: Engine + ?Sized> Applier<'a, E> {
     pub fn new(engine: &'a E, batch: &'a mut WriteBatch) -> Self {
+        Self::behind(engine, batch, 0)
+    }
+
+    /// The same where the first `others` operations of the batch are of keys that it will not write.
+    pub fn behind(engine: &'a E, batch: &'a mut WriteBatch, others: usize) -> Self {
         let mut pending = FxHashMap::default();
-        for (index, (keyspace, key, _)) in batch.ops.iter().enumerate() {
+        for (index, (keyspace, key, _)) in batch.ops.iter().enumerate().skip(others) {
             if *keyspace == Keyspace::Data {
                 pending.insert(key.clone(), index);
             }
