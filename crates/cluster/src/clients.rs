@@ -100,6 +100,13 @@ impl Clients {
                 shard.load.lease = 0.0;
             }
         }
+        // The manager changes with the system shard's lease, and the next one would spread the leases of all that is quiet just then.
+        let system = view.shards.iter().position(|it| it.id == FIRST_SHARD);
+        if let Some(at) = system.filter(|_| after.values().any(|it| it.has_drawn)) {
+            let system = &view.shards[at];
+            let holder = system.lease.filter(|it| may_hold(view, system, *it));
+            view.shards[at].clients = system.clients.or(holder);
+        }
         self.seen = Some(after);
     }
 
@@ -122,6 +129,13 @@ impl Clients {
         let wait = self.draws_after * (1 << seen.failures.min(MOST_DOUBLINGS));
         seen.has_drawn |= since(seen.first_millis) >= wait;
         Some(seen)
+    }
+
+    /// The shard was split off for this gateway, which has lasted as long as the split has waited. Its lease goes there at once.
+    pub fn split_for(&mut self, shard: ShardId, store: StoreId, now_millis: u64) {
+        if let Some(all) = &mut self.seen {
+            all.insert(shard, Seen::new(store, now_millis, true));
+        }
     }
 
     /// Whether this move is for the shard's clients.

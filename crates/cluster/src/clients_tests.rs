@@ -165,3 +165,25 @@ fn a_lease_whose_move_has_failed_waits_twice_as_long_each_time() {
         assert_eq!(cluster.pass(1, Some((1, 1.0))), 1);
     }
 }
+
+#[test]
+fn the_lease_of_a_piece_does_not_wait_again_and_outlasts_the_load_from_before_its_split() {
+    let mut cluster = Cluster::new();
+    let mixed = Some((1, 0.4));
+    assert_eq!(cluster.pass(5, mixed), 0);
+    for shard in 2..8 {
+        (cluster.clients).split_for(ShardId(shard), StoreId(3), cluster.seconds * 1000);
+    }
+    assert_eq!(cluster.pass(3, mixed), 4);
+    assert_eq!(cluster.pass(60, Some((3, 0.6))), 0);
+    assert_eq!(cluster.leases_at(3), 6);
+}
+
+#[test]
+fn the_manager_stays_while_it_knows_clients() {
+    let mut cluster = Cluster::new();
+    cluster.pass(6, Some((1, 1.0)));
+    cluster.view.shards.insert(0, shard(1, &[1, 2, 3]));
+    assert_eq!(cluster.pass(KEPT_FOR.as_secs() - 1, None), 0);
+    assert!(cluster.pass(2, None) > 0);
+}

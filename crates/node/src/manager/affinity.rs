@@ -3,8 +3,8 @@
 //! ```text
 //!   busy, with several gateways ──► ask its lease holder for pieces ──► wait ──► ask again ──► the same gateways: split
 //! ```
-//! The second answer is of a later sample, so neither chance nor a short script splits a shard. Then each piece's lease follows its
-//! clients. The borders are those of load: they go once it is gone (`borders`).
+//! The second answer is of a later sample, so neither chance nor a short script splits a shard. Then each piece's lease goes to its
+//! gateway at once. The borders are those of load: they go once it is gone (`borders`).
 
 use super::Manager;
 use bytes::Bytes;
@@ -96,8 +96,17 @@ impl Manager {
             candidate.shard.0,
             gateways(&pieces).join(", ")
         );
-        let cuts: Vec<Bytes> = pieces.into_iter().skip(1).map(|it| it.start).collect();
-        self.cut(candidate.shard, &cuts, &why).await
+        let cuts: Vec<Bytes> = pieces.iter().skip(1).map(|it| it.start.clone()).collect();
+        self.cut(candidate.shard, &cuts, &why).await?;
+        let (router, mut clients) = (self.gateway.router(), self.clients.lock());
+        for piece in pieces {
+            let shard = router.route(&piece.start).shard;
+            // Else this node has not heard of the split yet, and the lease follows some seconds later.
+            if shard.start == piece.start {
+                clients.split_for(shard.id, piece.gateway, self.now_millis());
+            }
+        }
+        Ok(())
     }
 
     async fn pieces_of(&self, candidate: &Candidate) -> Vec<Piece> {
