@@ -16,6 +16,7 @@ pub mod client;
 pub mod cluster;
 mod cluster_actions;
 mod cluster_views;
+mod compactions;
 pub mod compute;
 pub mod config;
 mod console;

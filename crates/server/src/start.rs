@@ -421,6 +421,7 @@ async fn open(
     let engine = Arc::new(engine);
     let deferred_writer = engine.finish_writes_in_background()?;
     let weak_engine = Arc::downgrade(&engine);
+    tokio::spawn(crate::compactions::run_when_quiet(weak_engine.clone()));
     tokio::spawn(crate::memory::give_back_when_idle(weak_engine.clone()));
     tokio::spawn(crate::memory::give_back_when_large(
         weak_engine,

@@ -22,7 +22,7 @@
 //!
 //! A batch that is not large may be `deferred`, so that its client need not wait for it.
 //!
-//! When flushes or compactions lag behind, the writer waits, before fjall would make it wait.
+//! When flushes or compactions lag behind, the writer waits, before fjall would make it wait. What is left of them runs in a `quiet` time.
 //!
 //! # A read
 //!
@@ -49,6 +49,7 @@ mod opened;
 mod options;
 mod packing;
 mod prefill;
+mod quiet;
 mod read_ahead;
 #[cfg(target_os = "linux")]
 mod reopened;
@@ -118,6 +119,9 @@ pub struct FjallEngine {
     deferred: Deferred,
     /// Number of the newest batch in the journal and the memtables.
     committed: AtomicU64,
+    /// Of all batches and runs since the store was opened.
+    written_bytes: AtomicU64,
+    quiet: Mutex<quiet::Quiet>,
     /// Serialises syncs.
     syncer: SharedSyncer,
     sync_thread: SyncThread,
@@ -179,6 +183,8 @@ impl FjallEngine {
             writer: Mutex::default(),
             deferred: Deferred::default(),
             committed: AtomicU64::new(batch),
+            written_bytes: AtomicU64::new(0),
+            quiet: Mutex::default(),
             syncer: SharedSyncer::new(syncer),
             ended: AtomicBool::new(false),
             failed: Mutex::new(None),
@@ -417,6 +423,7 @@ impl Engine for FjallEngine {
         self.space.admit(&batch)?;
         self.be_writable()?;
         let bytes = batch.bytes();
+        self.written_bytes.fetch_add(bytes, Ordering::Relaxed);
         writer.unchecked_bytes += bytes;
         if writer.unchecked_bytes >= self.options.backlog_check_bytes() {
             writer.unchecked_bytes = 0;

@@ -38,11 +38,13 @@ const AMPLE_MEMORY_BYTES: u64 = 4096 * MIB;
 /// Of the tables that compactions write, compressed. An eighth of fjall's: compactions are shorter, and the filter of one that
 /// is being written takes eight bytes a row. Memtables span all tables that are written, so each compaction of the first level
 /// writes the whole second one again: with 16 MiB, appended rows cost the background threads 1.4 times as much.
-const TABLE_BYTES: u64 = 8 * MIB;
+pub(super) const TABLE_BYTES: u64 = 8 * MIB;
 /// fjall keeps the size with which a store was made, and that was once this.
 pub(super) const MOST_TABLE_BYTES: u64 = 16 * MIB;
 /// Tables in the first level from which it is compacted; the level below has room for as many full ones.
 pub(super) const L0_TABLES: u8 = 4;
+/// Each further level has room for so many times the bytes: lsm-tree's default.
+pub(super) const LEVEL_RATIO: u64 = 10;
 
 /// Point reads want small blocks.
 const POINT_BLOCK_BYTES: u32 = 4 << 10;

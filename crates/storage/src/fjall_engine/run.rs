@@ -12,6 +12,7 @@ use lsm_tree::{AnyIngestion, AnyTree};
 use parking_lot::MutexGuard;
 use std::fs::File;
 use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// Of rows between two syncs of the table's file: some milliseconds of a disk's time.
@@ -52,7 +53,14 @@ impl<'e> Run<'e> {
     /// The keys ascend, and lie above those before. A table's index keeps some of them, and with them whatever they are a part of.
     pub fn extend(&mut self, mut rows: impl Iterator<Item = (Bytes, Bytes)>) -> Result<()> {
         self.engine.check_usable()?;
-        let written = rows.try_for_each(|(key, value)| self.write(key, value));
+        let mut bytes = 0;
+        let written = rows.try_for_each(|(key, value)| {
+            bytes += (key.len() + value.len()) as u64;
+            self.write(key, value)
+        });
+        self.engine
+            .written_bytes
+            .fetch_add(bytes, Ordering::Relaxed);
         written.map_err(|error| self.engine.table_failed(self.opened, error.into()))
     }
 
