@@ -147,7 +147,10 @@ impl Binder<'_> {
             (None, SqlType::Interval(_)) => Ok(Distance::Interval(Interval::new(0, 1, 0))),
             (_, other) if !other.is_numeric() => Err(unsupported()),
             (Some(number), ty) => match number.to_text(ty, &Default::default()) {
-                text if text.starts_with('-') => Err(negative()),
+                text if text.starts_with('-') || text == "NaN" => Err(negative()),
+                // DataFusion would add it to an infinite key, and its decimals have no such value.
+                text if text == "Infinity" => Err(Error::unsupported("an infinite frame offset")
+                    .hint("Write UNBOUNDED PRECEDING or UNBOUNDED FOLLOWING.")),
                 // DataFusion tells windows apart by their text, and then takes equal frames for one.
                 text if text.contains('.') && !text.contains('e') => {
                     let short = text.trim_end_matches('0').trim_end_matches('.');
