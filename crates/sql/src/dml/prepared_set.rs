@@ -171,16 +171,18 @@ impl PreparedSet {
             for (number, incoming) in parent.incoming.iter().enumerate() {
                 if change.sets_off(incoming, &parent) && followed.insert((table, number, deletes)) {
                     self.add(planner, &incoming.child)?;
-                    if [incoming.key.on_delete, incoming.key.on_update]
-                        .contains(&ReferentialAction::SetDefault)
-                    {
-                        self.add(planner, &incoming.declaring)?;
+                    let Some(change) = change.of_children(incoming) else {
+                        continue;
+                    };
+                    self.add(planner, &incoming.declaring)?;
+                    let child = incoming.child.oid;
+                    match change {
+                        // A row that moves to another partition is deleted.
+                        Change::Update(_) if incoming.declaring.oid != child => {
+                            todo.extend(ANY_CHANGE.map(|it| (child, it)));
+                        }
+                        change => todo.push((child, change)),
                     }
-                    todo.extend(
-                        change
-                            .of_children(incoming)
-                            .map(|it| (incoming.child.oid, it)),
-                    );
                 }
             }
         }

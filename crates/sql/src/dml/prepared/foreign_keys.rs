@@ -53,7 +53,7 @@ impl Outgoing {
 pub struct Incoming {
     pub key: ForeignKey,
     pub child: Arc<Table>,
-    /// The child, or the partitioned table from which that has the key. SET DEFAULT takes its defaults.
+    /// The child, or the partitioned table from which that has the key. Actions change rows by way of it.
     pub declaring: Arc<Table>,
     parent: Arc<Table>,
     /// Its parameters are those of `Link::in_child`.

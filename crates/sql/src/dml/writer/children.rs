@@ -9,7 +9,6 @@ use crate::direct::cursor::Reader;
 use crate::direct::query::matches;
 use crate::dml::prepared::{Incoming, Prepared};
 use crate::dml::{MAX_RESTARTS, key_types, violations};
-use std::sync::Arc;
 use txn::LockedRow;
 use txn::kv::{Isolation, Key, LockMode, Span};
 use types::routine::Event;
@@ -71,13 +70,11 @@ impl Writer<'_> {
             ReferentialAction::Cascade
             | ReferentialAction::SetNull
             | ReferentialAction::SetDefault => {
-                let child = self.set.get(incoming.child.oid)?.clone();
                 let mut children = children;
                 // A row that has gone may only have got another primary key, or another region.
                 for pass in 0..=MAX_RESTARTS {
                     let new = new.as_ref();
-                    let acted =
-                        self.act_on_children(&child, incoming, action, &values, new, children);
+                    let acted = self.act_on_children(incoming, action, &values, new, children);
                     if !acted.await? {
                         break;
                     }
@@ -173,9 +170,10 @@ impl Writer<'_> {
     }
 
     /// Returns whether one was gone when its lock was granted, or another row had its key.
+    ///
+    /// The rows of a partition are changed by way of the table that declares the key: its statement triggers fire, and a row may move.
     async fn act_on_children(
         &mut self,
-        child: &Arc<Prepared>,
         incoming: &Incoming,
         action: ReferentialAction,
         values: &[Datum],
@@ -186,7 +184,9 @@ impl Writer<'_> {
         let Some(values) = link.in_child(values) else {
             return Ok(false);
         };
-        let _actor = self.ctx.call_as(Actor::Role(child.table.owner));
+        let child = self.set.get(incoming.child.oid)?;
+        let target = self.set.get(incoming.declaring.oid)?;
+        let _actor = self.ctx.call_as(Actor::Role(target.table.owner));
         let _depth = WithinAction::enter(self.ctx);
         let deletes = action == ReferentialAction::Cascade && new_parent.is_none();
         let set = match new_parent {
@@ -204,15 +204,8 @@ impl Writer<'_> {
         } else {
             Event::Update
         };
-        if child.table.rules.iter().any(|it| it.is_for(event)) {
-            return Err(Error::unsupported(format!(
-                "the action of a foreign key on table \"{}\", which has a rule for it,",
-                child.table.name
-            )));
-        }
-        if !child.triggers.is_empty() {
-            Box::pin(self.begin_event(child, event, set)).await?;
-        }
+        let set = &target.table.positions_of(&child.table, set);
+        self.begin_action(target, event, set).await?;
         for (number, key) in keys.iter().cloned().enumerate() {
             self.ctx.pace().await?;
             let next = self
@@ -231,14 +224,17 @@ impl Writer<'_> {
                 }
             };
             let old = child.codec.decode_whole_row(&value)?;
+            if deletes && self.has_far_entries(child, &old) {
+                let next = Vec::from_iter(self.with_later_rows(&keys[number..]).take(ROWS_AHEAD));
+                Box::pin(self.lock_deletes_ahead(child, next)).await?;
+            }
+            let old = match &target.routing {
+                Some(routing) => routing.holder(&key)?.parent_row(old),
+                None => old,
+            };
             if deletes {
-                if self.has_far_entries(child, &old) {
-                    let next =
-                        Vec::from_iter(self.with_later_rows(&keys[number..]).take(ROWS_AHEAD));
-                    Box::pin(self.lock_deletes_ahead(child, next)).await?;
-                }
-                if self.before_row(child, Some((&key, &old)), None).await? {
-                    self.delete(child, &key, &old).await?;
+                if self.before_row(target, Some((&key, &old)), None).await? {
+                    self.delete(target, &key, &old).await?;
                 }
                 continue;
             }
@@ -248,29 +244,53 @@ impl Writer<'_> {
                     (ReferentialAction::Cascade, Some(parent)) => {
                         let at = incoming.key.referenced_columns[number];
                         let (own, other) =
-                            (&link.child.columns[*position], &link.parent.columns[at]);
+                            (&target.table.columns[*position], &link.parent.columns[at]);
                         key_types::cascaded(parent[at].clone(), &own.sql_type, &other.sql_type)?
                     }
                     (ReferentialAction::SetDefault, _) => {
-                        let declaring = self.set.get(incoming.declaring.oid)?;
-                        let at = declaring.table.position_of(&child.table, *position);
-                        declaring.default_value(at, self.ctx).await?
+                        target.default_value(*position, self.ctx).await?
                     }
                     _ => Datum::Null,
                 };
             }
             if self
-                .before_row(child, Some((&key, &old)), Some(&mut new))
+                .before_row(target, Some((&key, &old)), Some(&mut new))
                 .await?
             {
                 // A trigger has kept the old key. PostgreSQL checks it again only in rows of this transaction.
                 let is_checked = same_values(&old, &new, set) && self.txn.has_written(&key)?;
-                let (at, new) = self.update(child, &key, &old, new).await?;
+                let (at, new) = self.update(target, &key, &old, new).await?;
                 if is_checked && action != ReferentialAction::SetDefault {
-                    self.queue_children(child, None, &new, &at);
+                    self.check_again(target, &at, new)?;
                 }
             }
         }
         Ok(is_gone)
+    }
+
+    async fn begin_action(&mut self, target: &Prepared, event: Event, set: &[usize]) -> Result<()> {
+        if target.table.rules.iter().any(|it| it.is_for(event)) {
+            return Err(Error::unsupported(format!(
+                "the action of a foreign key on table \"{}\", which has a rule for it,",
+                target.table.name
+            )));
+        }
+        if !target.triggers.is_empty() || target.routing.is_some() {
+            Box::pin(self.begin_event(target, event, set)).await?;
+        }
+        Ok(())
+    }
+
+    /// Queues the checks of all foreign keys of a row that was written.
+    fn check_again(&mut self, target: &Prepared, key: &Key, row: Row) -> Result<()> {
+        match &target.routing {
+            Some(routing) => {
+                let leaf = routing.holder(key)?;
+                let prepared = self.set.get(leaf.table.oid)?;
+                self.queue_children(prepared, None, &leaf.own_row(&row), key);
+            }
+            None => self.queue_children(target, None, &row, key),
+        }
+        Ok(())
     }
 }

@@ -80,8 +80,14 @@ impl Writer<'_> {
     ) -> Result<()> {
         if prepared.routing.as_ref().is_some_and(|it| it.has_triggers) {
             let begun = self.begin(prepared.table.oid, event);
+            let before = begun.in_leaves.as_ref().map(Vec::len);
             let known = begun.in_leaves.get_or_insert_default();
-            known.extend(columns);
+            let more = Vec::from_iter(columns.iter().filter(|it| !known.contains(it)));
+            known.extend(more);
+            if before != Some(known.len()) {
+                // The action of a foreign key may come to a leaf in which other triggers are ready.
+                self.entered.clear();
+            }
         }
         self.begin_triggers(prepared, event, columns, false).await
     }
