@@ -39,7 +39,7 @@ pub struct Progress {
     pub done: bool,
     /// Versions that `batch` removes.
     pub versions_removed: u64,
-    /// Bytes of their keys and values.
+    /// Bytes of their keys and values, and of the predecessors of the tombstones.
     pub bytes: u64,
 }
 
@@ -88,8 +88,8 @@ impl Sweep {
                 } else {
                     step.batch.delete(Keyspace::History, raw_key.clone());
                     step.progress.versions_removed += 1;
-                    step.progress.bytes += bytes;
                 }
+                step.progress.bytes += bytes;
             }
             self.after = Some(raw_key);
         }

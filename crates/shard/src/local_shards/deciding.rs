@@ -88,6 +88,7 @@ impl LocalShards {
         for span in spans {
             let changed = mvcc::span_changed_since(&*snapshot, &span.start, &span.end, read_at);
             if self.replicas.checked(replica, changed)? {
+                (self.replicas.shared.metrics.validation_failures).increment(1);
                 let other = Other::Committed { millis: None };
                 return Err(other.error(&somewhere_in(span)).into());
             }

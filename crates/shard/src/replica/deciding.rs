@@ -542,12 +542,14 @@ impl Replica {
         let (txn, spans) = (request.txn, &request.read_spans);
         if !spans.is_empty() {
             if let Some(key) = state.prepared.meeting(spans, request.read_at) {
+                self.shared.metrics.validation_failures.increment(1);
                 return Err(Other::Prepared.error(&key).into());
             }
             if state.sequencer.remembers_since() > checked {
                 return Ok(Some(state.sequencer.safe_timestamp()));
             }
             if let Some((at, key)) = state.sequencer.conflict(spans, checked) {
+                self.shared.metrics.validation_failures.increment(1);
                 return Err(Other::committed(at, request.read_at).error(&key).into());
             }
             let now = self.shared.time.peek();

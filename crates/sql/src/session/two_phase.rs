@@ -33,6 +33,9 @@ impl Session {
         }
         let prepared = self.prepare_active(gid).await;
         self.active = None;
+        if prepared.is_err() {
+            self.note_transaction(false);
+        }
         // What it has SET stays, as after a commit.
         self.after_transaction(prepared.is_ok());
         prepared.map(|()| "PREPARE TRANSACTION")
@@ -162,6 +165,7 @@ impl Session {
         };
         self.may_finish(&claim.record)?;
         let at = claim.finish(commits).await?;
+        self.note_transaction(commits);
         self.seen = self.seen.max(at);
         Ok(())
     }
