@@ -5,6 +5,8 @@
 //! while there is still room for what the engine does in the background. Half of the reserve is open to
 //! batches that only delete, which is how space comes back, and to those that keep a promise
 //! ([`WriteBatch::keeps_promise`]): what is committed cannot be refused any more.
+//!
+//! After a load the next compaction may need more than the reserve: it writes the whole first level again. Then so much is kept.
 
 use crate::engine::{Error, Result, WriteBatch};
 use parking_lot::Mutex;
@@ -65,34 +67,47 @@ impl DiskSpace {
         })
     }
 
-    /// Refuses `batch` when it would eat into the reserve.
-    pub fn admit(&self, batch: &WriteBatch) -> Result<()> {
+    /// Refuses `batch` when it would eat into the reserve, or bring rows while the next compaction has no room. `exceeds`: whether that
+    /// would write more than so many bytes.
+    pub fn admit(&self, batch: &WriteBatch, exceeds: impl FnOnce(u64) -> bool) -> Result<()> {
         // A batch is written twice: to the journal now and to a table later.
         let bytes = 2 * (batch.bytes() + batch.promised_bytes);
         let reclaims = batch.ops.iter().all(|(_, _, value)| value.is_none());
-        let reserve = if reclaims || batch.keeps_promise {
-            self.reserve_bytes / 2
-        } else {
-            self.reserve_bytes
-        };
-        self.require(reserve, bytes)
+        if reclaims || batch.keeps_promise {
+            return self.require(self.reserve_bytes / 2, bytes).map(drop);
+        }
+        let spare = self.require(self.reserve_bytes, bytes)?;
+        if spare < AMPLE_BYTES && exceeds(spare + self.reserve_bytes / 2) {
+            self.refused.store(true, Ordering::Relaxed);
+            let folder = self.folder.display();
+            return Err(Error::DiskFull(format!(
+                "{folder}: what is free is kept for the next compaction"
+            )));
+        }
+        Ok(())
     }
 
     /// The same for a table of so many bytes that keeps a promise.
     pub fn admit_promised(&self, bytes: u64) -> Result<()> {
-        self.require(self.reserve_bytes / 2, 2 * bytes)
+        self.require(self.reserve_bytes / 2, 2 * bytes).map(drop)
     }
 
     /// Refuses so many bytes when they would eat into the reserve.
     pub fn check_room(&self, bytes: u64) -> Result<()> {
-        self.require(self.reserve_bytes, bytes)
+        self.require(self.reserve_bytes, bytes).map(drop)
     }
 
-    fn require(&self, reserve: u64, bytes: u64) -> Result<()> {
+    /// Whether the engine's own work may write so many bytes: it may use the reserve, but for what flushes need meanwhile.
+    pub fn fits(&self, bytes: u64) -> bool {
+        self.has_free(bytes + self.reserve_bytes / 4)
+    }
+
+    /// Returns the bytes that are left, or [`AMPLE_BYTES`] if those are more.
+    fn require(&self, reserve: u64, bytes: u64) -> Result<u64> {
         #[expect(clippy::disallowed_methods, reason = "a real disk fills in real time")]
         let now = Instant::now();
         if bytes < AMPLE_BYTES / 1000 && self.ample_until.lock().is_some_and(|until| now < until) {
-            return Ok(());
+            return Ok(AMPLE_BYTES);
         }
         let free = self.measure()?.0;
         let Some(spare) = free.checked_sub(reserve.saturating_add(bytes)) else {
@@ -102,7 +117,7 @@ impl DiskSpace {
         // A test's disk is full from one moment to the next.
         let is_ample = spare >= AMPLE_BYTES && self.injected.is_none();
         *self.ample_until.lock() = is_ample.then(|| now + AMPLE_FOR);
-        Ok(())
+        Ok(spare.min(AMPLE_BYTES))
     }
 
     /// In bytes; the reserve is not free.
@@ -115,6 +130,17 @@ impl DiskSpace {
     pub fn has_reserve(&self) -> bool {
         self.measure()
             .is_ok_and(|(free, _)| free >= self.reserve_bytes)
+    }
+
+    /// Whether more than so many bytes are free, with those of the reserve.
+    pub fn has_free(&self, bytes: u64) -> bool {
+        self.measure().is_ok_and(|(free, _)| free > bytes)
+    }
+
+    /// What [`DiskSpace::admit`] leaves a compaction now.
+    pub fn compaction_room(&self) -> u64 {
+        let free = self.measure().map_or(0, |(free, _)| free);
+        free.saturating_sub(self.reserve_bytes / 2)
     }
 
     /// Whether the disk is so large that its reserve is not cut.

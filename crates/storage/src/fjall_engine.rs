@@ -77,7 +77,7 @@ use bytes::Bytes;
 use deferred::Deferred;
 use folder::{create, open_store};
 use memtables::Memtables;
-use opened::Opened;
+use opened::{Opened, next_compaction_bytes};
 use packing::Packer;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use prefill::Prefill;
@@ -238,7 +238,16 @@ impl FjallEngine {
         }
     }
 
-    /// fjall removes the files of dropped tables when it closes a memtable after a later write.
+    /// Whether the next compaction would write more than so many bytes. One that runs has taken a part of its room already.
+    fn compaction_exceeds(&self, room_bytes: u64) -> bool {
+        self.opened().is_ok_and(|opened| {
+            let trees = [&opened.data.tree, &opened.history.tree];
+            (trees.into_iter()).any(|tree| next_compaction_bytes(tree) > room_bytes)
+                && !opened.is_any_compacting()
+        })
+    }
+
+    /// fjall removes the files of dropped or compacted tables when it closes a memtable after a later write.
     fn remove_dropped_files(&self, writer: &mut Writer, opened: &Opened) -> Result<()> {
         // Any deletion brings the anchor back.
         let mut batch = WriteBatch::default();
@@ -420,7 +429,8 @@ impl Engine for FjallEngine {
         check_sizes(ops.map(|(_, key, value)| (key.len(), value.as_ref().map_or(0, Bytes::len))))?;
         let mut writer = self.writer()?;
         self.check_usable()?;
-        self.space.admit(&batch)?;
+        self.space
+            .admit(&batch, |room| self.compaction_exceeds(room))?;
         self.be_writable()?;
         let bytes = batch.bytes();
         self.written_bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -549,7 +559,7 @@ impl Engine for FjallEngine {
     }
 
     fn is_full(&self) -> bool {
-        !self.space.has_reserve()
+        !self.space.has_reserve() || self.compaction_exceeds(self.space.compaction_room())
     }
 
     fn tables(&self) -> Vec<TableRef> {

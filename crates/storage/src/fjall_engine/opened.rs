@@ -322,6 +322,17 @@ fn has_gathered(tree: &AnyTree) -> bool {
         || tree.current_version().l0().size() >= INGESTED_BYTES
 }
 
+/// What a compaction of the first level writes at most: that level, and the next unless a new one comes between them.
+pub fn next_compaction_bytes(tree: &AnyTree) -> u64 {
+    let version = tree.current_version();
+    let between = version
+        .iter_levels()
+        .take(version.level_count() - 1)
+        .skip(1);
+    let below = between.map(|level| level.size()).find(|bytes| *bytes > 0);
+    version.l0().size() + below.unwrap_or(0)
+}
+
 /// Also if the level below the first is too large, which each compaction of the first would write again. fjall takes the level
 /// that is farthest over its size.
 pub fn needs_compaction(tree: &AnyTree) -> bool {

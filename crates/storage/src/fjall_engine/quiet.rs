@@ -2,17 +2,22 @@
 //!
 //! fjall looks for a compaction only after a flush, and then only a few times. What a load has left would wait for the next full memtable,
 //! and so take its time from the first busy minute, while reads until then search more tables.
+//!
+//! The files that a compaction has replaced would wait as long, and for ever on a disk that they fill. Each look has them removed.
 
 use super::FjallEngine;
-use super::opened::Opened;
+use super::opened::{Opened, next_compaction_bytes};
 use super::options::{L0_TABLES, LEVEL_RATIO, TABLE_BYTES};
 use super::run::start_compaction;
 use crate::disk_space::DiskSpace;
-use lsm_tree::AbstractTree;
+use crate::engine::Result;
+use lsm_tree::{AbstractTree, AnyTree};
 use std::sync::atomic::Ordering;
 
 /// Bytes that end a quiet time. A node without clients writes a few thousand between two looks.
 const QUIET_BYTES: u64 = 64 << 10;
+/// What a flush takes of the disk beside its rows, at most.
+const SLACK_BYTES: u64 = 1 << 20;
 
 /// What the last look has seen.
 #[derive(Default)]
@@ -29,13 +34,32 @@ impl FjallEngine {
     pub fn compact_if_quiet(&self) -> bool {
         let mut quiet = self.quiet.lock();
         let written_bytes = self.written_bytes.load(Ordering::Relaxed);
-        let goes_on = written_bytes - quiet.written_bytes < QUIET_BYTES
-            && self.check_usable().is_ok()
-            && self.opened().is_ok_and(|it| quiet.step(&it, &self.space));
+        let is_usable = self.check_usable().is_ok() && !self.ended.load(Ordering::Relaxed);
+        let Some(opened) = self.opened().ok().filter(|_| is_usable) else {
+            return false;
+        };
+        if let Err(error) = self.remove_replaced_files(&opened) {
+            tracing::debug!(%error, "the files of compacted tables stay");
+        }
+        let goes_on =
+            written_bytes - quiet.written_bytes < QUIET_BYTES && quiet.step(&opened, &self.space);
         if !goes_on {
             quiet.written_bytes = written_bytes;
         }
         goes_on
+    }
+
+    /// Unless a snapshot may read them, or the flush that it takes finds no room.
+    fn remove_replaced_files(&self, opened: &Opened) -> Result<()> {
+        let trees = [&opened.data.tree, &opened.history.tree];
+        let flushed_bytes = opened.intents.tree.active_memtable().size() + SLACK_BYTES;
+        if trees.iter().all(|tree| tree.version_free_list_len() == 0)
+            || opened.database.supervisor.snapshot_tracker.open_snapshots() > 0
+            || !self.space.has_free(flushed_bytes)
+        {
+            return Ok(());
+        }
+        self.remove_dropped_files(&mut *self.writer()?, opened)
     }
 }
 
@@ -46,8 +70,10 @@ impl Quiet {
         }
         for (keyspace, tried) in [&opened.data, &opened.history].iter().zip(&mut self.tried) {
             let version = Some(keyspace.tree.current_version().id());
-            let has_room = |bytes| space.check_room(bytes).is_ok();
-            if *tried != version && backlog_bytes(keyspace).is_some_and(has_room) {
+            if *tried != version
+                && is_due(&keyspace.tree)
+                && space.fits(next_compaction_bytes(&keyspace.tree))
+            {
                 *tried = version;
                 start_compaction(keyspace);
                 return true;
@@ -57,25 +83,75 @@ impl Quiet {
     }
 }
 
-/// The bytes of all levels but the last, if one of them is over its size as lsm-tree counts it.
-fn backlog_bytes(keyspace: &fjall::Keyspace) -> Option<u64> {
-    let version = keyspace.tree.current_version();
-    let levels = version.iter_levels().take(version.level_count() - 1);
-    let sizes = Vec::from_iter(levels.map(|level| level.size()));
+/// Whether a level is over its size, as lsm-tree counts it.
+fn is_due(tree: &AnyTree) -> bool {
+    let version = tree.current_version();
+    let between = version
+        .iter_levels()
+        .take(version.level_count() - 1)
+        .skip(1);
+    let sizes = between
+        .map(|level| level.size())
+        .skip_while(|bytes| *bytes == 0);
     let limits = (0..).map(|depth| TABLE_BYTES * u64::from(L0_TABLES) * LEVEL_RATIO.pow(depth));
-    let between = sizes[1..].iter().skip_while(|bytes| **bytes == 0);
-    let is_due = version.l0().table_count() >= L0_TABLES.into()
-        || between.zip(limits).any(|(bytes, limit)| *bytes > limit);
-    is_due.then(|| sizes.iter().sum())
+    version.l0().table_count() >= L0_TABLES.into()
+        || sizes.zip(limits).any(|(bytes, limit)| bytes > limit)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::{run::Run, tests::small};
+    use super::super::{FjallOptions, run::Run, tests::small};
     use super::*;
-    use crate::{Engine, Keyspace, WriteBatch};
+    use crate::{Engine, Error, Keyspace, WriteBatch};
     use bytes::Bytes;
+    use std::sync::Arc;
     use std::time::{Duration, Instant};
+
+    /// Four tables with one row each, in which that was written anew.
+    fn load(engine: &FjallEngine, value_bytes: u64) {
+        let opened = engine.opened().unwrap();
+        for round in 0..L0_TABLES {
+            let noise = |at: u64| ((at * at).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56) as u8;
+            let value = (0..value_bytes).map(|at| round ^ noise(at));
+            let mut run = Run::new(engine, &opened, Keyspace::Data);
+            run.extend([("row".into(), Bytes::from_iter(value))].into_iter())
+                .unwrap();
+            run.enter().unwrap();
+        }
+    }
+
+    /// Looks until one file of rows is left.
+    fn compact(engine: &FjallEngine) {
+        let tables = engine.opened().unwrap().data.path().join("tables");
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while engine.compact_if_quiet() || tables.read_dir().unwrap().count() > 1 {
+            assert!(Instant::now() < deadline, "the tables stay");
+            std::thread::yield_now();
+        }
+    }
+
+    #[test]
+    fn rows_are_refused_while_their_compaction_would_not_fit_and_taken_after_it() {
+        const MIB: u64 = 1 << 20;
+        let folder = tempfile::tempdir().unwrap();
+        let options = FjallOptions {
+            reserve_bytes: Some(4 * MIB),
+            free_bytes: Some(Arc::new(|| 5 * MIB + MIB / 2)),
+            ..small()
+        };
+        let engine = FjallEngine::open(folder.path(), options).unwrap();
+        let mut batch = WriteBatch::default();
+        batch.put(Keyspace::Data, "other", "row");
+        load(&engine, MIB);
+        assert!(engine.is_full());
+        assert!(matches!(
+            engine.write(batch.clone()),
+            Err(Error::DiskFull(_))
+        ));
+        compact(&engine);
+        assert!(!engine.is_full());
+        engine.write(batch).unwrap();
+    }
 
     #[test]
     fn what_a_load_has_left_is_compacted_once_the_writes_pause() {
@@ -83,12 +159,7 @@ mod tests {
         let engine = FjallEngine::open(folder.path(), small()).unwrap();
         let opened = engine.opened().unwrap();
         let first_level = || opened.data.tree.current_version().l0().table_count();
-        for round in 0..L0_TABLES {
-            let value = Bytes::from(vec![round; QUIET_BYTES as usize]);
-            let mut run = Run::new(&engine, &opened, Keyspace::Data);
-            run.extend([("row".into(), value)].into_iter()).unwrap();
-            run.enter().unwrap();
-        }
+        load(&engine, QUIET_BYTES);
         assert!(!engine.compact_if_quiet());
         let mut batch = WriteBatch::default();
         batch.put(Keyspace::Raft, "entry", vec![0; QUIET_BYTES as usize]);
@@ -97,11 +168,7 @@ mod tests {
         assert_eq!(first_level(), usize::from(L0_TABLES));
 
         assert!(engine.compact_if_quiet());
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while engine.compact_if_quiet() || first_level() > 0 {
-            assert!(Instant::now() < deadline, "the first level stays");
-            std::thread::yield_now();
-        }
+        compact(&engine);
         let row = engine.get(Keyspace::Data, b"row").unwrap().unwrap();
         assert_eq!(row[0], L0_TABLES - 1);
     }
