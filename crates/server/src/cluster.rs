@@ -96,7 +96,7 @@ impl ClusterNode {
     pub fn tell_facts(&self, instance: Weak<Instance>) {
         let (store, directory) = (Arc::downgrade(&self.store), Arc::clone(&self.directory));
         let (mut facts, mut intent) = (self.facts.clone(), self.store.intent());
-        let metrics = NodeMetrics::default();
+        let (metrics, peers) = (NodeMetrics::default(), Arc::downgrade(&self.peers));
         tokio::spawn(vital("facts", async move {
             let mut report = node::manager::Report::default();
             for round in 0usize.. {
@@ -105,6 +105,9 @@ impl ClusterNode {
                 };
                 for left in store.gone() {
                     directory.forget(left);
+                    if let Some(peers) = peers.upgrade() {
+                        peers.forget(left);
+                    }
                 }
                 store.update_report(&mut report).await;
                 let rounds = 1 + report.replicas.len() / REPLICAS_PER_ROUND;

@@ -11,10 +11,10 @@ use crate::rpc::presence::Presence;
 use crate::rpc::traced;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::runtime::Handle;
-use tokio::task::JoinSet;
+use tokio::task::AbortHandle;
 use types::StoreId;
 use types::env::{BoxFuture, CallError, Transport};
 
@@ -24,7 +24,9 @@ pub struct RpcTransport {
     pub(crate) presence: Arc<Presence>,
     links: RwLock<BTreeMap<StoreId, Arc<Link>>>,
     /// A task for each link.
-    tasks: Mutex<JoinSet<()>>,
+    tasks: Mutex<BTreeMap<StoreId, AbortHandle>>,
+    /// Nodes that have left the cluster. One has a link only if it connects itself.
+    gone: Mutex<BTreeSet<StoreId>>,
     runtime: Handle,
     /// Of calls by address.
     meter: Arc<Meter>,
@@ -39,6 +41,7 @@ impl RpcTransport {
             presence: Arc::default(),
             links: RwLock::default(),
             tasks: Mutex::default(),
+            gone: Mutex::default(),
             runtime: Handle::current(),
             meter: Arc::new(Meter::new(None)),
         })
@@ -50,10 +53,48 @@ impl RpcTransport {
 
     /// The peer itself says where it is: a good moment to connect to it.
     pub(crate) fn heard(&self, peer: StoreId, address: &str) {
-        self.learn(peer, address);
+        self.connect(peer, address);
         if let Some(link) = self.link(peer) {
             link.sign(address);
         }
+    }
+
+    /// The node has left the cluster. Once it does not answer, it is not dialled any more, and messages to it are not counted as lost.
+    pub(crate) fn forget(&self, peer: StoreId) {
+        self.gone.lock().insert(peer);
+        if self.link(peer).is_none_or(|link| link.is_up()) {
+            return;
+        }
+        let mut links = self.links.write();
+        if let Some((link, task)) = links.remove(&peer).zip(self.tasks.lock().remove(&peer)) {
+            task.abort();
+            link.break_off("the node has left the cluster");
+        }
+    }
+
+    fn connect(&self, peer: StoreId, address: &str) {
+        if self.setup.me.borrow().store == Some(peer) || address.is_empty() {
+            return;
+        }
+        if let Some(link) = self.link(peer) {
+            link.aim(address);
+            return;
+        }
+        let mut links = self.links.write();
+        if let Some(link) = links.get(&peer) {
+            link.aim(address);
+            return;
+        }
+        if links.len() >= MAX_PEERS {
+            tracing::warn!(%peer, address, "more than {MAX_PEERS} peers: not connected");
+            return;
+        }
+        let link = Arc::new(Link::new(peer, address, self.setup.limits));
+        links.insert(peer, Arc::clone(&link));
+        let running = link.run(Arc::clone(&self.setup), Arc::clone(&self.presence));
+        let running = crate::panics::vital("link", running);
+        let task = self.runtime.spawn(running).abort_handle();
+        self.tasks.lock().insert(peer, task);
     }
 }
 
@@ -89,27 +130,9 @@ impl Transport for RpcTransport {
     }
 
     fn learn(&self, peer: StoreId, address: &str) {
-        if self.setup.me.borrow().store == Some(peer) || address.is_empty() {
-            return;
+        if !self.gone.lock().contains(&peer) {
+            self.connect(peer, address);
         }
-        if let Some(link) = self.link(peer) {
-            link.aim(address);
-            return;
-        }
-        let mut links = self.links.write();
-        if let Some(link) = links.get(&peer) {
-            link.aim(address);
-            return;
-        }
-        if links.len() >= MAX_PEERS {
-            tracing::warn!(%peer, address, "more than {MAX_PEERS} peers: not connected");
-            return;
-        }
-        let link = Arc::new(Link::new(peer, address, self.setup.limits));
-        links.insert(peer, Arc::clone(&link));
-        let running = link.run(Arc::clone(&self.setup), Arc::clone(&self.presence));
-        let running = crate::panics::vital("link", running);
-        self.tasks.lock().spawn_on(running, &self.runtime);
     }
 }
 
@@ -129,7 +152,7 @@ impl sql::peers::Peers for RpcTransport {
 
 impl Drop for RpcTransport {
     fn drop(&mut self) {
-        self.tasks.get_mut().abort_all();
+        self.tasks.get_mut().values().for_each(AbortHandle::abort);
         for link in self.links.get_mut().values() {
             link.break_off("this node stops");
         }

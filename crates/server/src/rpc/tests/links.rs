@@ -400,3 +400,19 @@ async fn calls_end_with_their_transport() {
     let why = broken(soon("the call ends", hanging).await.expect("no panic"));
     assert!(why.contains("this node stops"), "{why}");
 }
+
+#[tokio::test]
+async fn a_node_that_has_left_keeps_its_link_only_while_it_answers() {
+    use sql::peers::Peers;
+    let (one, two) = pair(store(1), store(2)).await;
+    one.call(2, "there").await.expect("an answer");
+    let silent = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let address = silent.local_addr().expect("an address").to_string();
+    one.transport.learn(StoreId(3), &address);
+    for left in [StoreId(2), StoreId(3)] {
+        one.transport.forget(left);
+    }
+    one.transport.learn(StoreId(3), &address);
+    assert_eq!(one.transport.other_nodes(), [StoreId(2)]);
+    drop(two);
+}
