@@ -24,6 +24,8 @@ pub struct PreparedSet {
     pub has_regions: bool,
     /// A foreign key may lead back to a target that shows it.
     has_xmin: bool,
+    /// See [`PreparedSet::triggers_read_xmin`].
+    xmin_in_trees: BTreeMap<ObjectId, bool>,
     /// The partitioned tables that their foreign keys refer to, with all levels below, and how many partitions each has.
     referenced_levels: BTreeMap<ObjectId, usize>,
     /// The data ids of these tables, and of those at the other ends of their foreign keys.
@@ -141,7 +143,8 @@ impl PreparedSet {
         if self.tables.contains_key(&table.oid) {
             return Ok(());
         }
-        let table = table.with_xmin(self.has_xmin || planner.catalog.triggers_read_xmin(table));
+        let table =
+            table.with_xmin(self.has_xmin || self.triggers_read_xmin(planner.catalog, table));
         let prepared = Arc::new(Prepared::new(planner, &table)?);
         self.has_regions |= table.locality.is_some();
         self.tables.insert(table.oid, Arc::clone(&prepared));
@@ -157,6 +160,16 @@ impl PreparedSet {
         }
         let mut leaves = prepared.routing.iter().flat_map(Routing::leaves);
         leaves.try_for_each(|leaf| self.add(planner, &leaf.table))
+    }
+
+    /// The action of a foreign key comes to a partition by way of a table above it, so all of that tree have `xmin` or none.
+    fn triggers_read_xmin(&mut self, catalog: &Catalog, table: &Arc<Table>) -> bool {
+        if table.foreign_keys.is_empty() {
+            return catalog.triggers_read_xmin(table);
+        }
+        let root = catalog.with_ancestors(table).last().unwrap_or(table);
+        let known = self.xmin_in_trees.entry(root.oid);
+        *known.or_insert_with(|| catalog.triggers_read_xmin(root))
     }
 
     /// The changes may happen to all tables that are in the set now.

@@ -102,6 +102,8 @@ pub struct Writer<'a> {
     claims: regions::Claims,
     /// The partitions that rows have come to.
     entered: BTreeSet<ObjectId>,
+    /// While the action of a foreign key updates a table: the columns that it sets there.
+    set_by_action: Option<(Arc<Table>, Vec<usize>)>,
     /// They may not have been locked when the statement began: how many locks had been asked for then.
     pub(super) first_locks: Option<usize>,
     /// Its changes of replicated tables are writes of this cluster, and not what states say already.
@@ -168,6 +170,7 @@ impl<'a> Writer<'a> {
             is_late: false,
             claims: Default::default(),
             entered: BTreeSet::new(),
+            set_by_action: None,
             first_locks: None,
             load_keys: LoadKeys::RowIds,
             failed_row: None,

@@ -104,6 +104,13 @@ pub(super) fn incoming_keys(planner: &Planner<'_>, table: &Arc<Table>) -> Result
             }
         }
     }
+    // In the order of their definitions, as in PostgreSQL. So a key has acted in all partitions before the next looks for rows that it has moved.
+    incoming.sort_by_cached_key(|it| {
+        let levels = catalog.with_ancestors(&it.child);
+        levels.fold(it.key.oid, |key, level| {
+            level.original_of(key).unwrap_or(key)
+        })
+    });
     Ok(incoming)
 }
 

@@ -9,6 +9,7 @@ use crate::direct::cursor::Reader;
 use crate::direct::query::matches;
 use crate::dml::prepared::{Incoming, Prepared};
 use crate::dml::{MAX_RESTARTS, key_types, violations};
+use std::sync::Arc;
 use txn::LockedRow;
 use txn::kv::{Isolation, Key, LockMode, Span};
 use types::routine::Event;
@@ -206,6 +207,7 @@ impl Writer<'_> {
         };
         let set = &target.table.positions_of(&child.table, set);
         self.begin_action(target, event, set).await?;
+        self.set_by_action = (!deletes).then(|| (Arc::clone(&target.table), set.clone()));
         for (number, key) in keys.iter().cloned().enumerate() {
             self.ctx.pace().await?;
             let next = self
@@ -218,7 +220,8 @@ impl Writer<'_> {
             let value = match found(locked) {
                 Some(value) if matches(&incoming.path, &value, &values, self.ctx)? => value,
                 _ => {
-                    is_gone |= is_changed;
+                    // A trigger may have given it another key, too.
+                    is_gone |= is_changed || !self.events.is_empty();
                     self.txn.let_go(&key);
                     continue;
                 }
@@ -265,6 +268,7 @@ impl Writer<'_> {
                 }
             }
         }
+        self.set_by_action = None;
         Ok(is_gone)
     }
 

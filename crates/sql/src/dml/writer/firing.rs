@@ -179,6 +179,10 @@ impl Writer<'_> {
         event: Event,
         after: bool,
     ) -> SmallVec<[(usize, &'p PreparedTrigger); 4]> {
+        // What has begun is for all columns that the statement and its actions set.
+        let action = self.set_by_action.as_ref();
+        let set = action.map(|(table, set)| prepared.table.positions_of(table, set));
+        let is_replica = self.ctx.is_replica();
         let begun = self.begun(prepared.table.oid, event);
         let Some(begun) = begun.filter(|_| prepared.routing.is_none()) else {
             return SmallVec::new();
@@ -186,7 +190,9 @@ impl Writer<'_> {
         let numbers = begun.triggers.iter();
         let all = numbers.map(|number| (*number, &prepared.triggers[*number]));
         all.filter(|(_, it)| {
-            it.trigger.for_each_row && after == (it.trigger.timing == Timing::After)
+            it.trigger.for_each_row
+                && after == (it.trigger.timing == Timing::After)
+                && (set.as_ref()).is_none_or(|set| it.concerns(event, set, is_replica))
         })
         .collect()
     }
