@@ -4,8 +4,8 @@ use sharding::ShardId;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use txn::kv::{
-    CommitRequest, Committed, Key, LockMode, ReadScope, ScanPage, ScanRequest, Shards, Span, TxnId,
-    Value, Version, WaitPolicy,
+    Changes, CommitRequest, Committed, Key, LockMode, ReadScope, ScanPage, ScanRequest, Shards,
+    Span, TxnId, Value, Version, WaitPolicy,
 };
 use types::{MaybeReady, Result, Timestamp};
 
@@ -18,6 +18,7 @@ pub struct Far {
     pub exchanges: Arc<AtomicUsize>,
     /// So many neighbouring keys are dealt to one shard.
     pub neighbours: Arc<AtomicU64>,
+    pub catalog_scans: Arc<AtomicUsize>,
 }
 
 impl Far {
@@ -85,7 +86,16 @@ impl Shards for Far {
     }
 
     fn scan(&self, request: ScanRequest) -> MaybeReady<Result<ScanPage>> {
+        let is_catalog = types::key::is_catalog_key(&request.span.start);
+        self.catalog_scans.fetch_add(is_catalog.into(), Relaxed);
         self.call(&request.span.start, self.shards.scan(request.clone()))
+    }
+
+    fn ask_changes(&self, span: &Span, after: Timestamp, upto: Timestamp) -> MaybeReady<Changes> {
+        match types::key::is_catalog_key(&span.start) {
+            true => self.shards.ask_changes(span, after, upto),
+            false => MaybeReady::ready(Changes::Unknown),
+        }
     }
 
     fn lock(

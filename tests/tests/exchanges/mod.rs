@@ -21,6 +21,7 @@ struct Pair {
     far: Client,
     exchanges: Arc<AtomicUsize>,
     neighbours: Arc<AtomicU64>,
+    catalog_scans: Arc<AtomicUsize>,
 }
 
 impl Pair {
@@ -31,11 +32,12 @@ impl Pair {
         near.ok(schema).await;
         let (env, options) = (node::testing::real_env(), InstanceOptions::default());
         let limits = options.transaction_limits();
-        let neighbours = Arc::new(AtomicU64::new(1));
+        let (neighbours, catalog_scans) = (Arc::new(AtomicU64::new(1)), Arc::default());
         let shards = Arc::new(Far {
             shards: world.store.coordinator(limits).shards().clone(),
             exchanges: Arc::clone(&exchanges),
             neighbours: Arc::clone(&neighbours),
+            catalog_scans: Arc::clone(&catalog_scans),
         });
         let gateway = Instance::open(Coordinator::new(shards, env.clone(), limits), env, options);
         let gateway = gateway.await.expect("the catalog is readable");
@@ -46,6 +48,7 @@ impl Pair {
             far,
             exchanges,
             neighbours,
+            catalog_scans,
         }
     }
 
@@ -326,5 +329,31 @@ async fn a_cascade_locks_children_parent_by_parent() {
     tokio::time::timeout(std::time::Duration::from_secs(60), both)
         .await
         .expect("it waits, and goes on");
+    pair.world.end().await;
+}
+
+#[tokio::test]
+async fn of_a_large_catalog_only_what_has_changed_is_read() {
+    let many = String::from_iter((0..130).map(|it| format!("CREATE SEQUENCE s{it};")));
+    let mut pair = Pair::new(&many).await;
+    let names = "SELECT string_agg(relname, ' ' ORDER BY relname) FROM pg_class WHERE relname ~ '^[tu]$|^s1.9'";
+    let mut scans = Vec::new();
+    for (definition, found) in [
+        ("CREATE TABLE t (id int)", "s109 s119 s129 t"),
+        ("ALTER TABLE t RENAME TO u", "s109 s119 s129 u"),
+        (
+            "DROP SEQUENCE s109; CREATE VIEW t AS TABLE u",
+            "s119 s129 t u",
+        ),
+        ("DROP TABLE u CASCADE", "s119 s129"),
+    ] {
+        pair.near.ok(definition).await;
+        pair.near.ok("CREATE SEQUENCE brief").await;
+        pair.near.ok("DROP SEQUENCE brief").await;
+        assert_eq!(pair.far.ok(names).await, [found]);
+        scans.push(pair.catalog_scans.swap(0, Relaxed));
+    }
+    // The lease holder notes keys from the first question on.
+    assert_eq!(scans[1..], [0, 0, 0]);
     pair.world.end().await;
 }

@@ -49,3 +49,18 @@ async fn the_settings_of_superusers_follow_the_role() {
     assert_eq!(b.fails(set).await, "42501");
     world.end().await;
 }
+
+#[tokio::test]
+async fn a_removal_does_not_make_the_catalog_newer_than_the_least_snapshot() {
+    let world = World::new().await;
+    let (mut a, mut b) = world.clients().await;
+    a.ok("CREATE TABLE t (id int); CREATE SEQUENCE s").await;
+    b.ok("TABLE t").await;
+    a.ok("DROP SEQUENCE s").await;
+    a.ok("INSERT INTO t VALUES (1)").await;
+    assert_eq!(b.ok("TABLE t").await, ["1"]);
+    let gateway = &world.gateways[1];
+    let least = gateway.coordinator.shards().catalog_changed();
+    assert!(gateway.catalog.current().newest() <= least);
+    world.end().await;
+}

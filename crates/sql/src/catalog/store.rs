@@ -33,12 +33,16 @@ use crate::access::roles::DATABASE_OWNER;
 use crate::access::{Grants, Privileges};
 use crate::context::ReadView;
 use bytes::Bytes;
+use futures::future::try_join_all;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use txn::history::HistoryRequest;
-use txn::kv::{LockMode, ScanRequest, Shards, Span, WaitPolicy};
+use txn::kv::{Changes, LockMode, ScanRequest, Shards, Span, WaitPolicy};
 use txn::{Coordinator, Isolation, LockedRow, Transaction};
 use types::{Error, Result, SqlState, Timestamp, key};
+
+/// A catalog of up to so many objects is read whole after a definition at another gateway, and so is one of which more have changed.
+const SCANNED_OBJECTS: usize = 128;
 
 /// Data ids below this belong to the system.
 pub const FIRST_USER_DATA_ID: u32 = key::FIRST_USER_TABLE_ID;
@@ -301,26 +305,70 @@ pub(crate) async fn for_each_row(
 }
 
 /// How the catalog at `at` differs from a picture that holds every definition committed at or below
-/// `as_of`, each change with the timestamp of its commit (of a removal: some timestamp after it).
+/// `as_of`, each change with the timestamp of its commit (of a removal: some timestamp after it, but below no later snapshot).
 pub async fn changes(
     shards: &Arc<dyn Shards>,
     picture: &Catalog,
     as_of: Timestamp,
     at: Timestamp,
 ) -> Result<Vec<(CatalogChange, Timestamp)>> {
+    let span = span_of(&system_key(DESCRIPTORS, &[]));
+    let written = written_objects(shards, picture, &span, (as_of, at)).await?;
+    let mut gone: BTreeSet<ObjectId> = match &written {
+        Some(written) => (written.iter().copied())
+            .filter(|oid| picture.descriptor(*oid).is_some())
+            .collect(),
+        None => picture.object_ids().collect(),
+    };
     let mut changes = Vec::new();
-    let mut gone: BTreeSet<ObjectId> = picture.object_ids().collect();
-    let span = span_of(&key::table_prefix(DESCRIPTORS));
-    for_each_row(shards, span, at, |key, value, committed_at| {
+    let mut take = |key: &[u8], value: &[u8], committed_at| {
         gone.remove(&described(key)?);
         if committed_at > as_of {
             changes.push((CatalogChange::Put(decode(value)?.into()), committed_at));
         }
         Ok(())
-    })
-    .await?;
-    changes.extend(gone.into_iter().map(|oid| (CatalogChange::Remove(oid), at)));
+    };
+    match written {
+        Some(written) => {
+            let keys = Vec::from_iter(written.into_iter().map(descriptor_key));
+            let rows = try_join_all(keys.iter().map(|key| shards.get(key, at))).await?;
+            for (key, row) in keys.iter().zip(rows) {
+                row.map_or(Ok(()), |(value, at)| take(key, &value, at))?;
+            }
+        }
+        None => for_each_row(shards, span, at, |key, value, at| take(key, value, at)).await?,
+    }
+    // Not `at`: a later snapshot may be lower, and no plan of this picture would fit it.
+    let removed_by = at.min(shards.catalog_changed());
+    changes.extend(
+        gone.into_iter()
+            .map(|oid| (CatalogChange::Remove(oid), removed_by)),
+    );
     Ok(changes)
+}
+
+/// Those whose descriptors may have been written in this time. `None`: it is not known, or a scan of all costs no more.
+async fn written_objects(
+    shards: &Arc<dyn Shards>,
+    picture: &Catalog,
+    span: &Span,
+    (after, upto): (Timestamp, Timestamp),
+) -> Result<Option<BTreeSet<ObjectId>>> {
+    if picture.object_ids().nth(SCANNED_OBJECTS).is_none() {
+        return Ok(None);
+    }
+    let location = shards.locate(span, upto);
+    // The lease holder may be far away, or cut off.
+    if location.is_near && location.holder.is_some() {
+        return Ok(None);
+    }
+    match shards.ask_changes(span, after, upto).await {
+        Changes::Keys(keys) if keys.len() <= SCANNED_OBJECTS => {
+            let objects = keys.iter().map(|(_, key)| described(key));
+            objects.collect::<Result<_>>().map(Some)
+        }
+        _ => Ok(None),
+    }
 }
 
 /// A picture that holds every definition up to `at`, without the later ones. Its roles stay as they are.
