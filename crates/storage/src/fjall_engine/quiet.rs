@@ -121,6 +121,7 @@ mod tests {
     }
 
     /// Looks until one file of rows is left.
+    #[expect(clippy::disallowed_methods, reason = "a deadline for real threads")]
     fn compact(engine: &FjallEngine) {
         let tables = engine.opened().unwrap().data.path().join("tables");
         let deadline = Instant::now() + Duration::from_secs(60);
