@@ -148,9 +148,11 @@ impl Binder<'_> {
             (_, other) if !other.is_numeric() => Err(unsupported()),
             (Some(number), ty) => match number.to_text(ty, &Default::default()) {
                 text if text.starts_with('-') || text == "NaN" => Err(negative()),
-                // DataFusion would add it to an infinite key, and its decimals have no such value.
-                text if text == "Infinity" => Err(Error::unsupported("an infinite frame offset")
-                    .hint("Write UNBOUNDED PRECEDING or UNBOUNDED FOLLOWING.")),
+                // DataFusion's decimals have no such value.
+                text if text == "Infinity" && matches!(key, SqlType::Numeric(_)) => Err(
+                    Error::unsupported("an infinite frame offset over type numeric")
+                        .hint("Write UNBOUNDED PRECEDING or UNBOUNDED FOLLOWING."),
+                ),
                 // DataFusion tells windows apart by their text, and then takes equal frames for one.
                 text if text.contains('.') && !text.contains('e') => {
                     let short = text.trim_end_matches('0').trim_end_matches('.');
