@@ -16,9 +16,9 @@ const UNKNOWN_RELATION: [&str; 2] = ["42P01", "3F000"];
 const LIVE_NODES: &str = "SELECT count(*) FROM phantom.nodes WHERE state = 'live'";
 const APPLIED: &str = "SELECT shard, applied, leads FROM phantom.replicas";
 /// A leader tells what is committed with the next entries, or soon if there are none. So under load its replicas are
-/// a little behind at any moment, but not behind where it was so long ago.
+/// a little behind at any moment, but not behind where it was so many looks ago: twice the quarter of a second that followers may take (decisions 57 and 59).
 const NEWS_TAKE: Duration = Duration::from_millis(25);
-const NEWS_LOOKS: usize = 4;
+const NEWS_LOOKS: usize = 20;
 const LEASES: &str = "SELECT l.shard, l.node, n.rpc_address FROM phantom.leases l \
                       JOIN phantom.nodes n ON n.id = l.node ORDER BY l.shard";
 const REPLICAS: &str = "SELECT node, count(*) FROM phantom.replicas GROUP BY node";
