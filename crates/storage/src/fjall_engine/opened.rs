@@ -322,26 +322,27 @@ fn has_gathered(tree: &AnyTree) -> bool {
         || tree.current_version().l0().size() >= INGESTED_BYTES
 }
 
-/// What a compaction of the first level writes at most: that level, and the next unless a new one comes between them.
-pub fn next_compaction_bytes(tree: &AnyTree) -> u64 {
+/// The bytes of the levels between the first and the last, from the highest that has any.
+pub fn sizes_between(tree: &AnyTree) -> Vec<u64> {
     let version = tree.current_version();
     let between = version
         .iter_levels()
         .take(version.level_count() - 1)
         .skip(1);
-    let below = between.map(|level| level.size()).find(|bytes| *bytes > 0);
-    version.l0().size() + below.unwrap_or(0)
+    let sizes = between.map(|level| level.size());
+    sizes.skip_while(|bytes| *bytes == 0).collect()
+}
+
+/// What a compaction of the first level writes at most: that level, and the next unless a new one comes between them.
+pub fn next_compaction_bytes(tree: &AnyTree) -> u64 {
+    tree.current_version().l0().size() + sizes_between(tree).first().unwrap_or(&0)
 }
 
 /// Also if the level below the first is too large, which each compaction of the first would write again. fjall takes the level
 /// that is farthest over its size.
 pub fn needs_compaction(tree: &AnyTree) -> bool {
     let version = tree.current_version();
-    let between = version
-        .iter_levels()
-        .take(version.level_count() - 1)
-        .skip(1);
-    let below = between.map(|level| level.size()).find(|bytes| *bytes > 0);
+    let below = sizes_between(tree).first().copied();
     // With the two that an ingestion may add.
     let tables = (version.l0().table_count() as u64 + 2).max(L0_TABLES.into());
     has_gathered(tree) || below > Some(tables * MOST_TABLE_BYTES)

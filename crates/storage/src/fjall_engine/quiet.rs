@@ -6,7 +6,7 @@
 //! The files that a compaction has replaced would wait as long, and for ever on a disk that they fill. Each look has them removed.
 
 use super::FjallEngine;
-use super::opened::{Opened, next_compaction_bytes};
+use super::opened::{Opened, next_compaction_bytes, sizes_between};
 use super::options::{L0_TABLES, LEVEL_RATIO, TABLE_BYTES};
 use super::run::start_compaction;
 use crate::disk_space::DiskSpace;
@@ -85,16 +85,9 @@ impl Quiet {
 
 /// Whether a level is over its size, as lsm-tree counts it.
 fn is_due(tree: &AnyTree) -> bool {
-    let version = tree.current_version();
-    let between = version
-        .iter_levels()
-        .take(version.level_count() - 1)
-        .skip(1);
-    let sizes = between
-        .map(|level| level.size())
-        .skip_while(|bytes| *bytes == 0);
+    let sizes = sizes_between(tree).into_iter();
     let limits = (0..).map(|depth| TABLE_BYTES * u64::from(L0_TABLES) * LEVEL_RATIO.pow(depth));
-    version.l0().table_count() >= L0_TABLES.into()
+    tree.current_version().l0().table_count() >= L0_TABLES.into()
         || sizes.zip(limits).any(|(bytes, limit)| bytes > limit)
 }
 
