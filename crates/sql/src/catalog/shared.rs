@@ -164,6 +164,8 @@ impl SharedCatalog {
         }
         let mut txn = coordinator.begin(Isolation::ReadCommitted, true);
         let at = txn.begin_statement(ReadScope::Spans(&[])).await?;
+        // Only an object of the picture can be found to be gone.
+        self.published_until(at).await;
         let changes = store::changes(coordinator.shards(), &self.current(), as_of, at).await?;
         self.take_over(changes, (Timestamp::ZERO, at));
         Ok(())
