@@ -294,6 +294,7 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
     if let Some(http) = http {
         http.abort();
     }
+    instance.release_sequences().await;
     store.shutdown().await;
     let _ = end_rpc.send(true);
     if let Some(exporter) = exporter {

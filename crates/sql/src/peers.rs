@@ -5,6 +5,7 @@ mod sequences;
 pub(crate) mod snapshots;
 pub mod survey;
 
+use crate::catalog::sequences::SequenceId;
 use crate::instance::{Instance, pids_of};
 use crate::monitor::{Ask, Report};
 use bytes::Bytes;
@@ -68,6 +69,8 @@ enum Question {
         pid: i32,
         secret: i32,
     },
+    /// The sender is about to serve this sequence.
+    Release(SequenceId),
 }
 
 impl Question {
@@ -213,6 +216,10 @@ impl Instance {
                     failure: self.reload().await.err(),
                     ..Survey::default()
                 };
+            }
+            Question::Release(sequence) => {
+                // A failure only leaves a gap.
+                let _ = self.sequences.release(|id| id == sequence).await;
             }
             Question::Reclaim => {
                 for (_, session) in self.sessions() {

@@ -56,7 +56,7 @@ async fn keys_are_given_at_every_node() {
             assert!(number(&client, &keys).await >= rows, "{table}");
         }
     }
-    // A new lease holder goes on behind the values that the last one had reserved.
+    // A new lease holder may skip values that the last one had reserved.
     under_one_lease(&client, async || {
         let clients = [&first, &second, &third].map(Node::connect);
         one_counter_for_all(&join_all(clients).await).await;
@@ -85,5 +85,22 @@ async fn one_counter_for_all(clients: &[Client]) {
             number(other, "SELECT last_value FROM s_id_seq").await,
             drawn
         );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restart_skips_no_values_and_undoes_no_setval() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let node = Node::start(folder.path());
+    let drawing = "CREATE SEQUENCE up; CREATE SEQUENCE down INCREMENT -5 CACHE 10; CREATE SEQUENCE set;
+        SELECT nextval('up'), nextval('down'), nextval('set') FROM generate_series(1, 3); SELECT setval('set', 33)";
+    let client = node.connect().await;
+    client.batch_execute(drawing).await.expect("three values");
+    node.stop();
+    let node = Node::start(folder.path());
+    let client = node.connect().await;
+    for (sequence, next) in [("up", 4), ("down", -16), ("set", 34)] {
+        let query = format!("SELECT nextval('{sequence}')");
+        assert_eq!(number(&client, &query).await, next);
     }
 }

@@ -1,6 +1,8 @@
 //! Nodes that are drained and removed by `phantomdb node`, as an operator does it.
 
-use crate::cluster::{number, once_shown, rpc_of, start, until, until_three_voters};
+use crate::cluster::{
+    at_last, lease_holder, number, once_shown, rpc_of, start, until, until_three_voters,
+};
 use crate::node::{
     DEADLINE, Node, eventually, free_address, last_words, program, start as start_alone, state,
 };
@@ -284,4 +286,28 @@ async fn a_lost_node_that_returns_in_time_keeps_its_replica() {
         number(&client, moves).await,
     );
     assert_eq!(after, before, "nothing was moved or copied");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sequences_go_on_without_a_gap_at_the_next_lease_holder() {
+    const SEQUENCES: usize = 20;
+    let cluster = Cluster::of_three().await;
+    let holder = lease_holder(&cluster.nodes[0].connect().await).await;
+    let other = &cluster.nodes[holder as usize % 3];
+    let client = other.connect().await;
+    let mut given = Vec::new();
+    for n in 0..SEQUENCES {
+        let create = format!("CREATE SEQUENCE IF NOT EXISTS s{n}");
+        at_last(async || client.batch_execute(&create).await).await;
+        given.push(number(&client, &format!("SELECT nextval('s{n}')")).await);
+    }
+    allowed(other, &["node", "drain", &holder.to_string()]);
+    let mut gaps = 0;
+    for (n, last) in given.into_iter().enumerate() {
+        let next = number(&client, &format!("SELECT nextval('s{n}')")).await;
+        assert!(next > last);
+        gaps += usize::from(next > last + 1);
+    }
+    // A node that stalls for a second is not waited for.
+    assert!(gaps < SEQUENCES / 2, "{gaps} gaps");
 }

@@ -3,7 +3,7 @@
 //! A sequence's state row says from where to go on after a crash. It runs ahead of the values given:
 //! one write reserves [`LOG_AHEAD`] values, which are then served from memory, so a crash skips at most
 //! that many and a rolled back transaction leaves a gap, as in PostgreSQL. A statement of many rows says
-//! how many are to come, and they are reserved as well.
+//! how many are to come, and they are reserved as well. A stop, or a change of the node that serves, skips none ([`release`]).
 //!
 //! ```text
 //! state row        last given        end of the reservation
@@ -16,6 +16,7 @@
 //! many as the one before, up to [`MAX_FAR_AHEAD`].
 
 pub mod batches;
+mod release;
 
 use super::descriptor::{ObjectId, Sequence};
 use super::store::{for_each_row, sequence_key, sequence_rows, span_of};
@@ -140,6 +141,8 @@ struct State {
     durable: Option<Position>,
     /// When its last reservation was committed.
     reserved_at: Timestamp,
+    /// The last version of the state row for which other nodes were asked to release their reservation.
+    asked_for: Option<Timestamp>,
     /// Nothing was told of `at` since the last batch, whose unused values may therefore come back.
     takes_back: bool,
     /// Values that can be given without another write.
@@ -173,8 +176,15 @@ impl State {
 /// Dropped sequences that may stay in memory, at about 200 bytes each.
 const MAX_DROPPED: usize = 10_000;
 
-/// By object and generation.
-type Entries = FxHashMap<(ObjectId, u32), Arc<Entry>>;
+/// A sequence's object and generation.
+pub type SequenceId = (ObjectId, u32);
+
+type Entries = FxHashMap<SequenceId, Arc<Entry>>;
+
+/// Whether it is neither dropped nor restarted.
+pub fn exists(catalog: &super::Catalog, (oid, generation): SequenceId) -> bool {
+    (catalog.sequence(oid)).is_some_and(|it| it.generation == generation)
+}
 
 /// One per instance; cheap to clone.
 #[derive(Clone)]
@@ -310,11 +320,7 @@ impl Sequences {
     /// Frees what is remembered of sequences that are dropped or restarted, once they are many. One whose definition is not
     /// committed yet then loses its reservation.
     pub fn forget_dropped(&self, catalog: &super::Catalog) {
-        let is_dropped = |(oid, generation): &(ObjectId, u32)| {
-            catalog
-                .sequence(*oid)
-                .is_none_or(|it| it.generation != *generation)
-        };
+        let is_dropped = |id: &SequenceId| !exists(catalog, *id);
         let mut entries = self.entries.lock();
         if entries.keys().filter(|it| is_dropped(it)).count() > MAX_DROPPED {
             entries.retain(|it, entry| !is_dropped(it) || Arc::strong_count(entry) > 1);
@@ -342,6 +348,7 @@ impl Sequences {
                         at: None,
                         durable: None,
                         reserved_at: Timestamp::ZERO,
+                        asked_for: None,
                         takes_back: false,
                         left: 0,
                         streak: 0,

@@ -2,7 +2,7 @@
 //!
 //! Gateways ask the lease holder of a sequence's state row, which serves them from its reservation. Before each answer it looks
 //! whether the row is still the version that it wrote. If not, there was a `setval`, or another node has reserved, and it drops
-//! what it had left.
+//! what it had left, and asks the other nodes to release theirs.
 //!
 //! # Why it is right
 //! Reservations never overlap, so no value comes twice whichever nodes serve. A node gives values of a later reservation only once
@@ -17,7 +17,7 @@ use crate::catalog::descriptor::Sequence;
 use crate::catalog::store::sequence_key;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use types::Result;
+use types::{Result, Timestamp};
 
 /// What a session asks of the node that serves a sequence.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
@@ -57,22 +57,19 @@ impl Batch {
 
 impl Sequences {
     /// Answers a request with at least one value, if it asks for any, and perhaps with fewer than that.
-    pub async fn serve(&self, sequence: &Arc<Sequence>, request: Request) -> Result<Batch> {
+    /// `ask_to_release` is awaited first if another node may have a reservation.
+    pub async fn serve(
+        &self,
+        sequence: &Arc<Sequence>,
+        request: Request,
+        ask_to_release: impl Future<Output = ()>,
+    ) -> Result<Batch> {
         let entry = self.entry(sequence);
         let _writing = entry.writing.lock().await;
         let key = sequence_key(sequence.oid, sequence.generation);
         let written_at = self.coordinator.shards().newest_version(&key).await?;
-        {
-            let mut state = entry.state.lock();
-            let takes_back = std::mem::take(&mut state.takes_back);
-            let end = (state.reserved_at.0, state.left);
-            if written_at != Some(state.reserved_at) {
-                // Also if the row says the same again.
-                (state.durable, state.left) = (None, 0);
-            } else if let Some(unused) = request.unused.filter(|it| takes_back && it.end == end) {
-                state.at = Some(unused.at);
-                state.left += unused.left;
-            }
+        if entry.note_version(written_at, request.unused) {
+            ask_to_release.await;
         }
         if request.values == 0 {
             let (last, called) = self.state(sequence).await?;
@@ -103,6 +100,24 @@ impl Sequences {
 }
 
 impl Entry {
+    /// Drops the reservation unless it wrote this version of the state row, and else takes back what is `unused`. Returns whether
+    /// the version is news.
+    fn note_version(&self, written_at: Option<Timestamp>, unused: Option<Batch>) -> bool {
+        let mut state = self.state.lock();
+        let takes_back = std::mem::take(&mut state.takes_back);
+        if written_at != Some(state.reserved_at) {
+            // Also if the row says the same again.
+            (state.durable, state.left) = (None, 0);
+            return std::mem::replace(&mut state.asked_for, written_at) != written_at;
+        }
+        let end = (state.reserved_at.0, state.left);
+        if let Some(unused) = unused.filter(|it| takes_back && it.end == end) {
+            state.at = Some(unused.at);
+            state.left += unused.left;
+        }
+        false
+    }
+
     fn take_batch(&self, sequence: &Sequence, values: usize) -> Option<Batch> {
         let mut state = self.state.lock();
         if state.left == 0 || state.definition != definition(sequence) {
