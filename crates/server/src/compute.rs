@@ -25,7 +25,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::runtime::{Handle, Runtime};
+use tokio::runtime::{Handle, Runtime, RuntimeFlavor};
 use tokio::task::JoinSet;
 use types::env::BoxFuture;
 
@@ -110,6 +110,15 @@ pub fn let_others_interrupt() {
 /// For a thread that runs for microseconds at a time while a client waits. Its share stays the same, too.
 pub fn interrupt_others() {
     ask_for_slice(SHORT_SLICE);
+}
+
+/// For work that cannot pause, and so cannot move: the other tasks of its thread go on in a new one.
+pub fn run_long(work: &mut dyn FnMut()) {
+    let has_workers = |it: Handle| it.runtime_flavor() == RuntimeFlavor::MultiThread;
+    match HERE.get() == Place::Home && Handle::try_current().is_ok_and(has_workers) {
+        true => tokio::task::block_in_place(work),
+        false => work(),
+    }
 }
 
 fn ask_for_slice(slice: Duration) {

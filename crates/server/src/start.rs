@@ -386,6 +386,7 @@ async fn open(
         row_cache_bytes: config.row_cache_bytes(crate::usage::machine_memory()),
         open_tables: Shares::of_process().tables,
         on_sync_thread: compute::interrupt_others,
+        run_long: compute::run_long,
         memory_limit_bytes: config.memory_limit_bytes,
         may_defer: crate::shared_loop::is_lent,
         ..FjallOptions::default()

@@ -10,7 +10,6 @@
 
 use rustc_hash::FxHashMap;
 use std::collections::VecDeque;
-use txn::DeadHead;
 use txn::kv::{Changes, Key, Span};
 use types::Timestamp;
 use types::key::split_index_prefix;
@@ -23,8 +22,6 @@ const WATCHED_TABLES: usize = 32;
 /// Keys remembered of a watched table: some 100 bytes each, so 25 MB if all tables are written a lot.
 /// After as many that nobody asked about, the table is not watched any more.
 const WATCHED_KEYS: usize = 8192;
-/// Spans whose deleted first rows are remembered: one for each queue that is read.
-const DEAD_HEADS: usize = 256;
 
 /// See the module.
 pub struct TableChanges {
@@ -34,8 +31,6 @@ pub struct TableChanges {
     watched: FxHashMap<u32, Watched>,
     /// Counts questions, to know which table was asked about longest ago.
     questions: u64,
-    /// By their first keys.
-    heads: FxHashMap<Key, DeadHead>,
 }
 
 struct Watched {
@@ -55,7 +50,6 @@ impl TableChanges {
             others: opened,
             watched: FxHashMap::default(),
             questions: 0,
-            heads: FxHashMap::default(),
         }
     }
 
@@ -115,31 +109,6 @@ impl TableChanges {
         {
             watched.since = forgotten;
         }
-    }
-
-    /// A scan has found only deleted rows there.
-    pub fn note_head(&mut self, head: DeadHead) {
-        if self.heads.len() >= DEAD_HEADS {
-            // The one that was used longest ago: a reader that begins at ever new keys must not push out the queues.
-            let oldest = self
-                .heads
-                .iter()
-                .min_by_key(|(start, head)| (head.at, *start));
-            let oldest = oldest.map(|(start, _)| start.clone());
-            oldest.map(|start| self.heads.remove(&start));
-        }
-        // To have its table watched.
-        self.between(&head.span, head.at, head.at);
-        self.heads.insert(head.span.start.clone(), head);
-    }
-
-    /// A later key at which a scan from `start` may begin. All commits up to `at` must be noted.
-    pub fn skip_head(&mut self, start: &Key, at: Timestamp) -> Option<Key> {
-        let (start, head) = self.heads.remove_entry(start)?;
-        let head = head.as_of(at, |span, after, upto| self.between(span, after, upto))?;
-        let end = head.span.end.clone();
-        self.heads.insert(start, head);
-        Some(end)
     }
 
     /// See [`txn::kv::Shards::changes`]. The table is watched from now on.

@@ -4,8 +4,9 @@ use crate::SortedBatch;
 use crate::leaf::{Leaf, Place};
 use bytes::Bytes;
 use std::fmt;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::sync::Arc;
+use types::Timestamp;
 use types::env::{MemoryFile, ScratchFile};
 
 /// The four keyspaces of a store (architecture, "Storage: current and history apart").
@@ -111,6 +112,12 @@ pub type Pairs<'a> = Box<dyn Iterator<Item = Result<(Bytes, Bytes)>> + Send + 'a
 pub trait Snapshot: Send + Sync {
     fn get(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>>;
     fn scan(&self, keyspace: Keyspace, range: KeyRange, reverse: bool) -> Pairs<'_>;
+
+    /// A scan of `data` that may leave out the tombstones which are not newer than `at`.
+    fn scan_versions(&self, range: Range<Bytes>, reverse: bool, _at: Timestamp) -> Pairs<'_> {
+        let range = (Bound::Included(range.start), Bound::Excluded(range.end));
+        self.scan(Keyspace::Data, range, reverse)
+    }
 
     /// A forward scan that outlives the snapshot, for a slow reader: an open snapshot keeps in memory all that is written
     /// meanwhile. The default suits an engine that is in memory anyway.

@@ -415,6 +415,7 @@ impl Engine for FjallEngine {
                     snapshot,
                     row_cache,
                     generation,
+                    run_long: self.options.run_long,
                 })
             }
             Err(error) => Box::new(NoSnapshot(error)),

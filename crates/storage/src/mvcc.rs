@@ -30,7 +30,8 @@
 //!
 //! A range scan that opens an iterator costs several times a point get in an LSM tree, and old
 //! versions beside the new one make each scan pay for the past. Here the present costs one `get`
-//! behind a bloom filter, and a scan at "now" touches live rows only.
+//! behind a bloom filter, and a scan at "now" touches live rows and tombstones only. The real engine learns
+//! where many of those lie together, and jumps over them ([`Snapshot::scan_versions`]).
 //!
 //! # What it guarantees
 //!
@@ -74,10 +75,11 @@ pub use scan::{Page, Row, Rows, scan, visit};
 pub use span::{intent_key, is_damaged, replica_ranges, span_ranges};
 
 pub(crate) use codec::{
-    Present, Version, decode_history_key, decode_history_value, decode_version, encode_tombstone,
-    encode_value, history_bounds, history_key, history_value, present_value, put_value,
-    version_len, version_timestamp,
+    Present, Version, decode_history_key, decode_history_value, decode_version, deleted_at,
+    encode_tombstone, encode_value, history_bounds, history_key, history_value, present_value,
+    put_value, version_len, version_timestamp,
 };
+pub(crate) use scan::resume_after;
 
 use crate::engine::{Engine, Keyspace, Result, Snapshot};
 use bytes::Bytes;
@@ -144,11 +146,7 @@ pub fn span_changed_since(
     end: &[u8],
     after: Timestamp,
 ) -> Result<bool> {
-    let range = (
-        Bound::Included(Bytes::copy_from_slice(start)),
-        Bound::Excluded(Bytes::copy_from_slice(end)),
-    );
-    for pair in snapshot.scan(Keyspace::Data, range, false) {
+    for pair in snapshot.scan_versions(scan::range(start, end), false, after) {
         let (key, raw) = pair?;
         if version_timestamp(&key, &raw)? > after {
             return Ok(true);

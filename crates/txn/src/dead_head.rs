@@ -1,7 +1,7 @@
 //! The first keys of a span, among which a scan has found nothing that it wants.
 //!
-//! A queue is read at its head, where all finished jobs lie: as deleted rows until their history is collected, or as rows that
-//! no longer meet the condition. To walk over them each time would cost a job as much as all jobs before it. So a reader
+//! A queue is read at its head, where all finished jobs lie: as rows that no longer meet the condition, or as deleted ones, which
+//! the store passes over by itself. To walk over them each time would cost a job as much as all jobs before it. So a reader
 //! remembers how far they reach, and the next one begins there, or at the first key that was written since.
 
 use crate::kv::{Changes, Key, Span};

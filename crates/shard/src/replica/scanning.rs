@@ -1,11 +1,10 @@
-//! Scans that do not walk over the same deleted or unchanged rows again and again.
+//! Scans, and the parts of spans that a scan for changes can leave out.
 
 use super::Replica;
 use std::sync::atomic::Ordering;
 use storage::{Engine, mvcc};
-use txn::DeadHead;
-use txn::kv::{Key, ScanRequest, Span};
-use types::{StoreId, Timestamp, key};
+use txn::kv::{ScanRequest, Span};
+use types::{StoreId, Timestamp};
 
 impl Replica {
     /// The parts of `spans` that commits above the first timestamp and not above the second may have written, once none of them is
@@ -23,7 +22,7 @@ impl Replica {
         (state.written).between(time, spans, newest, now, &self.shared.noting)
     }
 
-    /// A page of rows, once no commit at or below its snapshot is in flight in its span. See [`DeadHead`].
+    /// A page of rows, once no commit at or below its snapshot is in flight in its span.
     /// It counts as the load of this `gateway`.
     pub fn scan(
         &self,
@@ -38,20 +37,9 @@ impl Replica {
             limit,
             limit_bytes,
         } = request;
-        let is_forward = !reverse && *limit > 0;
-        // Only a lease holder hears of each write.
-        let holder =
-            || Some(self.state.lock()).filter(|it| it.lease.is_some() && *at <= self.lease_end());
-        let later = is_forward
-            .then(|| match holder() {
-                Some(mut state) => state.table_changes.skip_head(&span.start, *at),
-                None => self.skip_closed_head(span, *at),
-            })
-            .flatten();
-        let start = later.as_ref().unwrap_or(&span.start);
         let page = mvcc::scan(
-            &*self.snapshot(engine, start, &span.end, *at),
-            start,
+            &*self.snapshot(engine, &span.start, &span.end, *at),
+            &span.start,
             &span.end,
             *at,
             *reverse,
@@ -59,23 +47,6 @@ impl Replica {
             *limit_bytes,
         )?;
         self.count_scan(gateway, span, &page);
-        let end = page.rows.first().map_or(&span.end, |(key, ..)| key);
-        // Writes are known by table.
-        let is_of_one_table = || {
-            key::split_index_prefix(&span.start)
-                .is_some_and(|(table, ..)| end.starts_with(&key::table_prefix(table)))
-        };
-        if is_forward && page.deleted >= DeadHead::LEAST_ROWS && is_of_one_table() {
-            let span = Span {
-                start: Key::copy_from_slice(&span.start),
-                end: Key::copy_from_slice(end),
-            };
-            let head = DeadHead { span, at: *at };
-            match holder() {
-                Some(mut state) => state.table_changes.note_head(head),
-                None => self.note_closed_head(head, &page),
-            }
-        }
         Ok(page)
     }
 
@@ -83,7 +54,7 @@ impl Replica {
         let ends = [page.rows.first(), page.rows.last()];
         let [a, b] = ends.map(|row| row.map_or(&span.start, |(key, ..)| key));
         let bytes = page.rows.iter().map(|(_, value, _)| value.len()).sum();
-        let rows = page.rows.len() + page.deleted;
+        let rows = page.rows.len();
         self.load
             .scanned(gateway, (a.min(b), a.max(b)), rows, bytes);
     }

@@ -75,6 +75,8 @@ pub struct FjallOptions {
     pub open_tables: usize,
     /// Runs on the thread that syncs, when it starts. That thread should get a core as soon as it wakes.
     pub on_sync_thread: fn(),
+    /// Runs a part of a read that turns out to take long, on the reader's thread. Work that waits for that thread should get another.
+    pub run_long: fn(&mut dyn FnMut()),
     /// Asked by a thread that writes a batch: whether it has a client to answer, and no other client is likely to read meanwhile.
     pub may_defer: fn() -> bool,
     /// Free bytes that writes leave; `None` is a sixteenth of the disk, at most 512 MiB.
@@ -96,6 +98,7 @@ impl Default for FjallOptions {
             workers: WORKERS_DEFAULT,
             open_tables: OPEN_TABLES_DEFAULT,
             on_sync_thread: || {},
+            run_long: |work| work(),
             may_defer: || false,
             reserve_bytes: None,
             memory_limit_bytes: 0,

@@ -14,8 +14,12 @@
 //! A leaf that goes before it is used again was a waste. So each index has a credit: hits add what they save, lost leaves take
 //! what it took to read them, and an index in debt gets no new leaves. A table far larger than the cache, or one that is being
 //! loaded, costs little more than without it. Of such a table the keys that were last read are kept ([`Singles`]), under the same guarantee.
+//!
+//! By the same generations it knows where all keys are deleted ([`dead_ranges`]), also if it has no room for rows.
 
+mod dead_ranges;
 mod filling;
+mod jumping;
 mod leaves;
 mod scan;
 mod singles;
@@ -23,6 +27,8 @@ mod singles;
 mod tests;
 mod writes;
 
+pub use dead_ranges::Reader;
+pub use jumping::JumpingScan;
 pub use scan::CachedScan;
 
 use super::read_ahead::Requests;
@@ -30,11 +36,14 @@ use crate::engine::{Keyspace, WriteBatch};
 use crate::leaf::{Leaf, Place};
 use bytes::Bytes;
 use crossbeam_utils::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
+use dead_ranges::DeadRanges;
 use leaves::{Cached, Leaves};
 use singles::Singles;
 use smallvec::SmallVec;
+use std::ops::Range;
 use std::sync::PoisonError;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use types::Timestamp;
 use types::key::INDEX_PREFIX_LEN;
 use writes::{Touched, Writes};
 
@@ -76,6 +85,7 @@ pub struct RowCache {
 #[derive(Default)]
 struct State {
     leaves: Leaves,
+    dead: DeadRanges,
     writes: Writes,
     /// The generation of the batch that is under way. Leaves of a later one are ahead of the tree.
     batch: Option<u64>,
@@ -191,7 +201,7 @@ impl RowCache {
                 .filter(|(keyspace, ..)| *keyspace == Keyspace::Data)
         };
         let count = changes().count();
-        if count == 0 || self.capacity_bytes == 0 {
+        if count == 0 {
             return None;
         }
         let keys = || changes().map(|(_, key, _)| &key[..]);
@@ -206,6 +216,12 @@ impl RowCache {
                 self.singles.forget(key);
                 touched.push((Key::from_slice(key), Key::from_slice(key)));
             }),
+        }
+        if !state.dead.is_empty() {
+            let puts = changes().filter(|(.., value)| value.is_some());
+            state
+                .dead
+                .cut_keys(puts.map(|(_, key, _)| &key[..]), count > MAX_CHANGES);
         }
         let generation = self.begin(&mut state, touched);
         state.batch = Some(generation);
@@ -248,6 +264,7 @@ impl RowCache {
         let mut state = self.state_mut();
         self.singles.forget_all();
         self.lose_all(&mut state, first, last);
+        state.dead.cut(first, last);
         let generation = self.begin(&mut state, vec![(first.into(), last.into())]);
         Writing {
             cache: self,
@@ -261,6 +278,24 @@ impl RowCache {
         let generation = self.generation.fetch_add(1, Ordering::SeqCst) + 1;
         state.writes.begin(generation, touched);
         generation
+    }
+
+    /// See [`DeadRanges::jump`].
+    fn jump(&self, key: &[u8], reverse: bool, reader: Reader) -> Option<(Bytes, Timestamp)> {
+        let state = self.state();
+        let (border, newest) = state.dead.jump(key, reverse, reader)?;
+        Some((Bytes::copy_from_slice(border), newest))
+    }
+
+    /// See [`DeadRanges::note`].
+    fn note_dead(&self, Range { start, end }: Range<Bytes>, newest: Timestamp, reader: Reader) {
+        let mut state = self.state_mut();
+        let now = self.generation();
+        if !state.writes.may_touch(&start, &end, now) {
+            let is_unwritten = !state.writes.may_touch(&start, &end, reader.generation);
+            let range = &start[..]..&end[..];
+            state.dead.note(range, newest, reader, (now, is_unwritten));
+        }
     }
 
     /// No leaf reaches beyond its index: the neighbour may be a large table that is being deleted.

@@ -1,7 +1,7 @@
 //! Reads from one moment of the real disk.
 
 use super::opened::Opened;
-use super::row_cache::{CachedScan, RowCache};
+use super::row_cache::{CachedScan, JumpingScan, Reader, RowCache};
 use super::{ENGINE_KEY_MAX_BYTES, is_too_long};
 use crate::engine::{Error, KeyRange, Keyspace, Pairs, Result, Snapshot};
 use crate::journal_check::MARK_KEY;
@@ -10,7 +10,9 @@ use bytes::Bytes;
 use fjall::Readable;
 use lsm_tree::{AbstractTree, Guard};
 use std::ops::Bound::{self, Excluded, Included};
+use std::ops::Range;
 use std::sync::Arc;
+use types::Timestamp;
 
 pub struct FjallSnapshot {
     pub snapshot: fjall::Snapshot,
@@ -18,6 +20,7 @@ pub struct FjallSnapshot {
     pub row_cache: Arc<RowCache>,
     /// Of the row cache, just before the snapshot was taken.
     pub generation: u64,
+    pub run_long: fn(&mut dyn FnMut()),
 }
 
 impl FjallSnapshot {
@@ -69,6 +72,24 @@ impl Snapshot for FjallSnapshot {
             ),
             _ => uncached(range),
         }
+    }
+
+    fn scan_versions(&self, range: Range<Bytes>, reverse: bool, at: Timestamp) -> Pairs<'_> {
+        let generation = self.generation;
+        let open = move |it: Range<Bytes>| {
+            self.scan(
+                Keyspace::Data,
+                (Included(it.start), Excluded(it.end)),
+                reverse,
+            )
+        };
+        Box::new(JumpingScan::new(
+            &self.row_cache,
+            Reader { generation, at },
+            (range, reverse),
+            self.run_long,
+            open,
+        ))
     }
 
     /// fjall 3.1 keeps every memtable that is flushed while a snapshot or one of its iterators is open. An iterator of the

@@ -76,6 +76,15 @@ pub(crate) fn version_timestamp(key: &[u8], raw: &[u8]) -> Result<Timestamp> {
     }
 }
 
+/// The timestamp of a version in `data`, if that is a tombstone.
+#[inline]
+pub(crate) fn deleted_at(raw: &[u8]) -> Option<Timestamp> {
+    match raw.split_first_chunk::<TIMESTAMP_BYTES>()? {
+        (timestamp, [TAG_TOMBSTONE]) => Some(Timestamp(u64::from_be_bytes(*timestamp))),
+        _ => None,
+    }
+}
+
 /// What a version in `data` is to a read.
 pub(crate) enum Present<'v> {
     Value(&'v [u8]),

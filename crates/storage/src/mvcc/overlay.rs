@@ -4,7 +4,7 @@ use super::{encode_tombstone, encode_value, version_timestamp};
 use crate::engine::{KeyRange, Keyspace, Pairs, Result, Snapshot};
 use bytes::Bytes;
 use std::cmp::Ordering;
-use std::ops::RangeBounds;
+use std::ops::{Range, RangeBounds};
 use types::Timestamp;
 
 /// User key, value (`None`: it is deleted), commit timestamp.
@@ -37,15 +37,34 @@ impl Snapshot for Overlay {
     }
 
     fn scan(&self, keyspace: Keyspace, range: KeyRange, reverse: bool) -> Pairs<'_> {
-        if keyspace != Keyspace::Data {
-            return self.snapshot.scan(keyspace, range, reverse);
+        let stored = self.snapshot.scan(keyspace, range.clone(), reverse);
+        match keyspace {
+            Keyspace::Data => self.merged(stored, range, reverse),
+            _ => stored,
         }
+    }
+
+    fn scan_versions(&self, range: Range<Bytes>, reverse: bool, at: Timestamp) -> Pairs<'_> {
+        // A tombstone that hides one of the versions must be seen.
+        let at = (self.versions.iter()).fold(at, |at, it| at.min(it.2.prev()));
+        let stored = self.snapshot.scan_versions(range.clone(), reverse, at);
+        self.merged(stored, range, reverse)
+    }
+}
+
+impl Overlay {
+    fn merged<'s>(
+        &'s self,
+        stored: Pairs<'s>,
+        range: impl RangeBounds<Bytes>,
+        reverse: bool,
+    ) -> Pairs<'s> {
         // The next one is the last.
         let mut left = Vec::from_iter(self.versions.iter().filter(|it| range.contains(&it.0)));
         if !reverse {
             left.reverse();
         }
-        let mut pairs = self.snapshot.scan(keyspace, range, reverse).peekable();
+        let mut pairs = stored.peekable();
         Box::new(std::iter::from_fn(move || {
             let order = match (pairs.peek(), left.last()) {
                 (Some(Err(_)), _) | (_, None) => Ordering::Less,

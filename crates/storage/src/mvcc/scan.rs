@@ -1,9 +1,9 @@
 //! Reading many versions: rows of a key span as they were at one timestamp.
 
 use super::{Present, decode_version, get_from_history, present_value};
-use crate::engine::{KeyRange, Keyspace, Pairs, Result, Snapshot};
+use crate::engine::{Pairs, Result, Snapshot};
 use bytes::Bytes;
-use std::ops::Bound;
+use std::ops::Range;
 use types::Timestamp;
 
 /// A page has room for so many at first.
@@ -18,8 +18,6 @@ pub struct Page {
     pub rows: Vec<Row>,
     /// Set when a limit ended the page: the `start` of the next page, or its `end` in reverse.
     pub resume: Option<Bytes>,
-    /// Deleted rows that were passed over.
-    pub deleted: usize,
 }
 
 /// The rows of `[start, end)` visible at `at`, in key order or its reverse, at most `limit_rows`
@@ -39,8 +37,7 @@ pub fn scan(
         page.resume = Some(Bytes::copy_from_slice(if reverse { end } else { start }));
         return Ok(page);
     }
-    let mut rows = Rows::new(snapshot, start, end, at, reverse);
-    for row in &mut rows {
+    for row in Rows::new(snapshot, start, end, at, reverse) {
         let row = row?;
         bytes += row.0.len() + row.1.len();
         if page.rows.is_empty() {
@@ -55,7 +52,6 @@ pub fn scan(
             break;
         }
     }
-    page.deleted = rows.deleted;
     Ok(page)
 }
 
@@ -85,7 +81,7 @@ pub fn visit(
     }
     let mut shown = None;
     let ended = visit_until(
-        snapshot.scan(Keyspace::Data, range(start, end), reverse),
+        snapshot.scan_versions(range(start, end), reverse, at),
         |key| get_from_history(snapshot, key, at),
         at,
         (limit_rows, limit_bytes),
@@ -136,15 +132,12 @@ fn visit_until(
     Ok(true)
 }
 
-fn range(start: &[u8], end: &[u8]) -> KeyRange {
-    (
-        Bound::Included(Bytes::copy_from_slice(start)),
-        Bound::Excluded(Bytes::copy_from_slice(end)),
-    )
+pub(super) fn range(start: &[u8], end: &[u8]) -> Range<Bytes> {
+    Bytes::copy_from_slice(start)..Bytes::copy_from_slice(end)
 }
 
 /// Going forward the next page starts just after `key`, in reverse it ends (exclusively) at it.
-pub(super) fn resume_after(key: &Bytes, reverse: bool) -> Bytes {
+pub(crate) fn resume_after(key: &Bytes, reverse: bool) -> Bytes {
     if reverse {
         return key.clone();
     }
@@ -158,7 +151,6 @@ pub(super) fn resume_after(key: &Bytes, reverse: bool) -> Bytes {
 pub struct Rows<'a> {
     snapshot: &'a dyn Snapshot,
     newest: Pairs<'a>,
-    deleted: usize,
     at: Timestamp,
 }
 
@@ -170,11 +162,9 @@ impl<'a> Rows<'a> {
         at: Timestamp,
         reverse: bool,
     ) -> Self {
-        let range = range(start, end);
         Rows {
             snapshot,
-            newest: snapshot.scan(Keyspace::Data, range, reverse),
-            deleted: 0,
+            newest: snapshot.scan_versions(range(start, end), reverse, at),
             at,
         }
     }
@@ -196,9 +186,8 @@ impl Iterator for Rows<'_> {
             if version.timestamp <= self.at {
                 match version.value {
                     Some(value) => return Some(Ok((key, value, version.timestamp))),
-                    None => self.deleted += 1,
+                    None => continue,
                 }
-                continue;
             }
             match get_from_history(self.snapshot, &key, self.at) {
                 Ok(Some((value, timestamp))) => return Some(Ok((key, value, timestamp))),

@@ -2,11 +2,14 @@
 
 use super::super::tests::small;
 use crate::engine::{Engine, Keyspace, Snapshot, WriteBatch};
-use crate::{FjallEngine, FjallOptions, SortedBatch};
+use crate::{FjallEngine, FjallOptions, SimDisk, SortedBatch, mvcc};
 use bytes::Bytes;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included};
+use std::ops::Range;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use types::Timestamp;
 
 const KEYS: u16 = 600;
 
@@ -301,4 +304,86 @@ fn leaves_outlast_a_large_batch_and_never_show_one_that_fails() {
     is_unchanged();
     drop(writing);
     is_unchanged();
+}
+
+/// Commits these keys, with or without a value.
+fn commit(engine: &dyn Engine, keys: impl Iterator<Item = u16>, stays: bool, at: Timestamp) {
+    let writes = Vec::from_iter(keys.map(|it| (key(it), stays.then(|| Bytes::from("row")))));
+    let mut batch = WriteBatch::default();
+    mvcc::apply(engine, &mut batch, &writes, at).unwrap();
+    engine.write(batch).unwrap();
+}
+
+fn rows(snapshot: &dyn Snapshot, keys: Range<u16>, at: Timestamp, reverse: bool) -> Vec<mvcc::Row> {
+    let rows = mvcc::Rows::new(snapshot, &key(keys.start), &key(keys.end), at, reverse);
+    rows.map(Result::unwrap).collect()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+
+    #[test]
+    fn scans_that_jump_find_the_rows_of_a_disk_that_does_not(
+        turns in proptest::collection::vec(
+            ((0..KEYS, prop_oneof![1..3u16, 1..KEYS], any::<bool>()), (0..KEYS / 2, KEYS / 3..KEYS, any::<bool>()), 0..4usize, 0..4u64),
+            1..80,
+        ),
+        row_cache_bytes in prop_oneof![Just(0), Just(1 << 20)],
+    ) {
+        let folder = tempfile::tempdir().unwrap();
+        let (engine, disk) = (open(&folder, row_cache_bytes), SimDisk::default());
+        let (time, mut snapshots) = (|turn: u64| Timestamp::from_millis(400 * turn), Vec::new());
+        let all = [((0, KEYS, true), (0, KEYS, false), 0, 0), ((0, KEYS, false), (0, KEYS, true), 0, 0)];
+        for (turn, ((first, length, stays), (start, end, reverse), age, lag)) in (5..).zip(all.into_iter().chain(turns)) {
+            // Few rows come, many go.
+            let keys = (first..KEYS.min(first + length)).step_by(if stays && turn > 5 { 97 } else { 1 });
+            commit(&engine, keys.clone(), stays, time(turn));
+            commit(&disk, keys, stays, time(turn));
+            snapshots.push((engine.snapshot(), disk.snapshot()));
+            for (real, plain) in snapshots.iter().rev().step_by(3 * age + 1).take(3) {
+                for at in [time(turn), time(turn - lag)] {
+                    prop_assert_eq!(rows(&**real, start..end, at, reverse), rows(&**plain, start..end, at, reverse));
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_long_walk_over_deleted_rows_is_made_once_in_either_direction() {
+    static LONG_WALKS: AtomicUsize = AtomicUsize::new(0);
+    let run_long = |work: &mut dyn FnMut()| {
+        LONG_WALKS.fetch_add(1, Ordering::Relaxed);
+        work();
+    };
+    let folder = tempfile::tempdir().unwrap();
+    let engine = FjallEngine::open(
+        folder.path(),
+        FjallOptions {
+            run_long,
+            ..small()
+        },
+    )
+    .unwrap();
+    let key = |number: u16| Bytes::from([&key(0)[..], &number.to_be_bytes()].concat());
+    let commit = |keys: Range<u16>, value: Option<Bytes>, at| {
+        let writes = Vec::from_iter(keys.map(|it| (key(it), value.clone())));
+        let mut batch = WriteBatch::default();
+        mvcc::apply(&engine, &mut batch, &writes, Timestamp(at)).unwrap();
+        engine.write(batch).unwrap();
+    };
+    let count = |at, reverse| {
+        let snapshot = engine.snapshot();
+        mvcc::Rows::new(&*snapshot, &key(0), &key(u16::MAX), Timestamp(at), reverse).count()
+    };
+    commit(0..12_000, Some("row".into()), 1);
+    commit(3..12_000, None, 2);
+    assert_eq!([count(2, true), count(2, true), count(2, false)], [3; 3]);
+    commit(6000..6001, Some("row".into()), 3);
+    assert_eq!(
+        [count(3, true), count(3, false), count(2, false)],
+        [4, 4, 3]
+    );
+    assert_eq!(count(1, false), 12_000);
+    assert_eq!(LONG_WALKS.load(Ordering::Relaxed), 1);
 }
