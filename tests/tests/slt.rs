@@ -179,8 +179,9 @@ impl Layout {
             Layout::ManyShards | Layout::Spilling | Layout::Lifted => {
                 &["admission.slt", "catalog_renewal.slt"]
             }
-            // Builds of indexes, and indexes that only the row executor reads.
+            // Builds of indexes, indexes that only the row executor reads, and the choice of executor.
             Layout::DataFusion => &[
+                "joins_of_pairs.slt",
                 "inverted_indexes.slt",
                 "large_rewrites.slt",
                 "large_tables.slt",

@@ -8,7 +8,7 @@
 
 use super::planner::{Plan, Planned, Planner};
 use super::run::reads::Reads;
-use super::run::{Answer, Draws, Flow, Given, Staged, Stop, attempt};
+use super::run::{Answer, Draws, Flow, Given, Limits, Staged, Stop, attempt};
 use super::subplans::Subplans;
 use super::tables::Tables;
 use crate::context::StatementContext;
@@ -350,19 +350,13 @@ impl RowPlans {
             } else if kept.plan.calls_routines && ctx.queue.is_none() {
                 return Ok(Verdict::Refused("routines"));
             }
-            let most = PATIENCE * kept.rival_work(ctx);
-            let limit = match is_second {
-                true => most,
-                false => {
-                    most.min(SHORT_WORK.max(WRONG_BY * f64::from(kept.expected.load(Relaxed))))
-                }
-            };
+            let limits = kept.limits(ctx, is_second);
             // The same plan would run into the same limit again.
-            let attempt = Some([kept.plan.work, limit].map(f64::to_bits));
+            let attempt = Some([kept.plan.work, limits.rival].map(f64::to_bits));
             if attempt == exceeded && !kept.plan.acts {
                 break;
             }
-            match kept.run(&given, &mut reads, limit, may_stage).await {
+            match kept.run(&given, &mut reads, limits, may_stage).await {
                 Ok(answer) => {
                     if self.misses.load(Relaxed) > 0 {
                         self.misses.store(0, Relaxed);
@@ -370,7 +364,8 @@ impl RowPlans {
                     return Ok(Verdict::Ran(kept, answer));
                 }
                 Err(Stop::Failed(error)) => return Err(error),
-                Err(Stop::TooMuchWork) if !is_second => (is_second, exceeded) = (true, attempt),
+                Err(Stop::TooMuchWork) if !is_second => is_second = true,
+                Err(Stop::Outdone) if !is_second => (is_second, exceeded) = (true, attempt),
                 Err(Stop::Outdated(number)) => {
                     let table = &self.tables().catalogs[number];
                     let current = virtual_table::current(table, ctx, runtime.columns());
@@ -501,6 +496,19 @@ impl Kept {
         }
     }
 
+    /// `is_second`: the plan was made because another took too long.
+    fn limits(&self, ctx: &StatementContext, is_second: bool) -> Limits {
+        let rival = self.rival_work(ctx);
+        Limits {
+            work: match is_second {
+                true => f64::INFINITY,
+                false => SHORT_WORK.max(WRONG_BY * f64::from(self.expected.load(Relaxed))),
+            },
+            // The cost of pairs has its margin already.
+            rival: PATIENCE * rival - (PATIENCE - 1.0) * rival.min(self.plan.output.pair_work),
+        }
+    }
+
     fn is_cheaper(&self, ctx: &StatementContext) -> bool {
         self.plan.work <= self.rival_work(ctx)
     }
@@ -523,7 +531,7 @@ impl Kept {
         &self,
         given: &Given<'_>,
         reads: &mut Reads,
-        limit: f64,
+        limits: Limits,
         may_stage: bool,
     ) -> Flow<Answer> {
         let mut staged = self
@@ -532,7 +540,7 @@ impl Kept {
             .as_ref()
             .filter(|_| may_stage)
             .map(|it| Staged::new(it, self.plan.acts));
-        let mut flow = self.make_attempts(given, reads, limit, &mut staged).await;
+        let mut flow = self.make_attempts(given, reads, limits, &mut staged).await;
         let waits = std::mem::take(&mut reads.waits);
         if let Ok(answer) = &mut flow {
             waits.add_to(&mut answer.measured);
@@ -550,7 +558,7 @@ impl Kept {
         &self,
         given: &Given<'_>,
         reads: &mut Reads,
-        mut limit: f64,
+        mut limits: Limits,
         staged: &mut Option<Staged<'_>>,
     ) -> Flow<Answer> {
         let expected = f64::from(self.expected.load(Relaxed));
@@ -582,10 +590,9 @@ impl Kept {
                 staged
                     .as_ref()
                     .filter(|_| self.plan.acts || replays >= REPLAYS_BEFORE_STAGES),
-                if is_long {
-                    limit
-                } else {
-                    limit.min(SHORT_WORK)
+                Limits {
+                    work: if is_long { limits.work } else { SHORT_WORK },
+                    ..limits
                 },
             ) {
                 void if reads.is_waiting() => {
@@ -605,12 +612,12 @@ impl Kept {
                 },
                 Err(Stop::Gathered(input)) => {
                     if self.plan.acts {
-                        (may_give_up, limit) = (false, f64::INFINITY);
+                        (may_give_up, limits) = (false, Limits::NONE);
                     }
                     let staged = staged.as_mut().expect("the attempt was given them");
                     Box::pin(staged.run(*input, given.ctx)).await?;
                 }
-                Err(Stop::TooMuchWork) if !is_long && limit > SHORT_WORK => is_long = true,
+                Err(Stop::TooMuchWork) if !is_long && limits.work > SHORT_WORK => is_long = true,
                 Ok(answer)
                     if !(expected * 0.75..=expected / 0.75 + 20.0).contains(&answer.work) =>
                 {

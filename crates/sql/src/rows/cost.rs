@@ -41,8 +41,13 @@ pub const BATCH_CALLS: f64 = 20_000.0;
 pub const BATCH_BYTE: f64 = 0.15;
 /// DataFusion: copying a large constant for every few rows, as a multiple of all work by rows.
 pub const BATCH_COPIES: f64 = 10.0;
-/// DataFusion: each pair of rows in a join without an equality.
-pub const BATCH_PAIR: f64 = 0.003;
+/// DataFusion: each pair of rows in a join without an equality. That is four times what it takes: the rows that an index finds for such a
+/// join are guessed, mostly far too many.
+pub const BATCH_PAIR: f64 = 0.012;
+/// The same if a function tests the pair, as for `= ANY` or `@>`.
+pub const BATCH_PAIR_CALL: f64 = 0.25;
+/// DataFusion: copying and decoding a byte of a value that many rows have in common.
+pub const BATCH_COPIED_BYTE: f64 = 0.002;
 
 /// Finding the row of an index entry, in a table of so many. Rows that lie in the order of the index are in blocks that were just read.
 pub fn of_fetch(table_rows: f64, correlation: f64) -> f64 {

@@ -17,6 +17,8 @@ pub struct Output {
     pub reads: Vec<Slot>,
     /// As its relation does.
     pub acts: bool,
+    /// [`Node::all_pair_work`] of one run.
+    pub pair_work: f64,
 }
 
 #[derive(Clone)]
@@ -25,9 +27,11 @@ pub struct Node {
     pub id: usize,
     pub operator: Operator,
     pub estimate: Estimate,
+    /// What DataFusion would take in the place of one loop, if it had to try all rows of the table: see `optimize::pairs`.
+    pub pair_work: f64,
     /// The slots that it must provide. While the plan is made, all that it could; then those that are read.
     pub slots: Vec<Slot>,
-    /// All slots that may be read after it. Only plans with calls note them.
+    /// All slots that may be read after it. Only sets, and plans with calls, note them.
     pub needed: Vec<Slot>,
 }
 
@@ -399,7 +403,7 @@ impl Node {
 
     /// Numbers the nodes, and takes out what is not `needed` by those that get its rows. Adds what it needs itself.
     pub fn finish(&mut self, needed: &mut Vec<Slot>, nodes: &mut usize, has_calls: bool) {
-        if has_calls {
+        if has_calls || matches!(self.operator, Operator::Step(Step::Unnest { .. }, _)) {
             self.needed.clone_from(needed);
         }
         self.id = *nodes;

@@ -80,7 +80,7 @@ pub struct Made {
     pub growing: Vec<Scalar>,
     /// See [`Scalar::large_bytes`].
     pub large_bytes: usize,
-    /// See [`Scalar::repeats_large_value`].
+    /// See [`Scalar::repeats_large_value`] and [`Node::is_large_collection`](super::plan::Node::is_large_collection).
     pub repeats_large_value: bool,
     pub calls_routines: bool,
     /// The queries around the one that is being bound, the innermost last.
@@ -109,8 +109,6 @@ pub struct Made {
     pub locking: Vec<Slot>,
     /// Rows that DataFusion would read of each table, by its first slot.
     pub batch_rows: BTreeMap<Slot, f64>,
-    /// Pairs of rows that it would try in a join without an equality, by the join's first slot.
-    pub batch_pairs: BTreeMap<Slot, f64>,
     /// Its work for each row of a table in conditions that an index would spare, by the table's first slot.
     pub batch_tests: BTreeMap<Slot, f64>,
     /// Its work for collations in a sort, by the slot of the first key.
@@ -167,7 +165,6 @@ impl Planner<'_> {
             repeats_large_value,
             steps,
             batch_rows,
-            batch_pairs,
             batch_tests,
             batch_sorts,
             assumed,
@@ -182,7 +179,7 @@ impl Planner<'_> {
             + batch_rows.values().sum::<f64>() * cost::BATCH_ROW
             + batch_tests.iter().filter_map(tested).sum::<f64>()
             + batch_sorts.values().sum::<f64>()
-            + batch_pairs.values().sum::<f64>() * cost::BATCH_PAIR;
+            + output.pair_work;
         Ok(Plan {
             output,
             types,
@@ -226,6 +223,7 @@ impl Planner<'_> {
         let has_calls = self.made.calls_routines || !self.made.sites.is_empty();
         node.finish(&mut columns.clone(), &mut self.made.nodes, has_calls);
         Ok(Output {
+            pair_work: node.all_pair_work(1.0),
             node,
             columns,
             reads: relation.reads,

@@ -38,6 +38,13 @@ enum State {
 }
 
 impl RowAggregate {
+    /// Whether its result may grow with its rows.
+    pub fn collects(&self) -> bool {
+        use SqlType::{Array, Bytea, Json, Jsonb, Text};
+        matches!(self.method, Method::Collect(_) | Method::Fold(_))
+            && matches!(self.returns, Array(_) | Bytea | Json | Jsonb | Text)
+    }
+
     /// `None`: only DataFusion has it.
     pub fn of(function: &AggregateUDF, returns: SqlType) -> Option<RowAggregate> {
         let own = function.inner();

@@ -4,11 +4,10 @@
 //! member. Of those with the same members the cheapest stays, and of each length the [`BEAM`] cheapest.
 
 use super::{Demand, filter, has_one_row, split};
-use crate::direct::Scalar;
 use crate::rows::cost::Estimate;
 use crate::rows::plan::{Node, Operator, Order, Source};
 use crate::rows::planner::Planner;
-use crate::rows::relation::{Join, Kind, Member, Relation};
+use crate::rows::relation::{Join, Member, Relation};
 use crate::rows::value::{Conditions, Slot, Value, same_as_slot};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -83,9 +82,10 @@ impl Planner<'_> {
             chain =
                 self.best_chain(&mut search, demand, Some(demand.rows / chain.estimate.rows))?;
         }
-        self.made
-            .batch_pairs
-            .insert(own.start, self.batch_pairs(&search, &chain));
+        self.made.repeats_large_value |= chain.links.iter().any(|link| {
+            let is_shared = join.members[link.member].relation.reads.is_empty();
+            is_shared && link.node.is_large_collection()
+        }) && chain.estimate.rows >= 2.0;
         chain.links.iter().fold(None, |outer, link| {
             Some(link.after(outer, &join.members[link.member].relation))
         })
@@ -158,30 +158,6 @@ impl Planner<'_> {
         chain.links.iter().fold(None, |outer, link| {
             Some(link.after(outer, &join.members[link.member].relation))
         })
-    }
-
-    /// See [`crate::rows::planner::Made::batch_pairs`]. Only a join of two tables is judged.
-    fn batch_pairs(&self, search: &Search<'_>, chain: &Chain) -> f64 {
-        let [outer, inner] = &chain.links[..] else {
-            return 0.0;
-        };
-        let relation = &search.join.members[inner.member].relation;
-        let due = search.named(&search.due(1 << outer.member, inner.member));
-        let conditions = search.optional[inner.member].unwrap_or(&due);
-        // DataFusion takes an equality out of alternatives that all have it.
-        let may_hash = |it: &Arc<Value>| match &it.scalar {
-            Scalar::Or(alternatives) => alternatives.iter().all(|it| matches!(it, Scalar::And(_))),
-            _ => it.sides(&relation.slots).is_some(),
-        };
-        match self.made.batch_rows.get(&relation.slots.start) {
-            Some(rows)
-                if matches!(relation.kind, Kind::Table { .. })
-                    && !conditions.iter().any(may_hash) =>
-            {
-                outer.node.estimate.rows * rows
-            }
-            _ => 0.0,
-        }
     }
 
     /// `share`: of the join's rows, those that are taken.

@@ -11,6 +11,7 @@ mod estimates;
 mod joins;
 pub mod memo;
 mod nearest;
+mod pairs;
 mod partitions;
 mod scans;
 mod steps;
@@ -82,6 +83,7 @@ impl Node {
             id: 0,
             operator,
             estimate,
+            pair_work: 0.0,
             slots: Vec::new(),
             needed: Vec::new(),
         }
@@ -135,6 +137,17 @@ impl Planner<'_> {
         if conditions.iter().any(|it| !it.reads_any(&relation.slots)) {
             return self.gated(relation, conditions, demand);
         }
+        let mut node = self.repeated_or_hashed(relation, conditions, demand)?;
+        node.pair_work = node.pair_work.max(self.pair_work(relation, conditions));
+        Some(node)
+    }
+
+    fn repeated_or_hashed(
+        &mut self,
+        relation: &Relation,
+        conditions: &[Arc<Value>],
+        demand: Demand<'_>,
+    ) -> Option<Node> {
         // A stage runs once.
         if relation.acts
             && demand.loops > 1.0

@@ -8,6 +8,7 @@ use crate::direct::derived::FIRST_SORTED;
 use crate::direct::points::{Later, Points};
 use crate::direct::rivals::{FEW_ALTERNATIVES, most_alternatives};
 use crate::direct::{AccessPath, Locator, Scalar};
+use crate::functions::comparison::Comparison;
 use crate::rows::bind::guarded;
 use crate::rows::cost::{self, Estimate};
 use crate::rows::plan::{Node, Operator, Order, Scan, Step};
@@ -15,6 +16,7 @@ use crate::rows::planner::Planner;
 use crate::rows::relation::{Kind, Relation};
 use crate::rows::value::{Conditions, Subquery, Value, with_slots};
 use crate::table_codec::Access;
+use std::borrow::Cow;
 use std::sync::Arc;
 
 /// Entries in a first page, unless fewer are likely to do.
@@ -214,23 +216,17 @@ impl Planner<'_> {
     ) -> Option<Node> {
         let is_known = |it: &Subquery| it.is_value_without(&relation.slots);
         let or_within = |most: usize| {
-            conditions
+            let mut usable = conditions
                 .iter()
                 .enumerate()
-                .find_map(|(at, it)| match &it.scalar {
-                    Scalar::Or(list)
-                        if list.len() <= most && it.subqueries.iter().all(is_known) =>
-                    {
-                        Some((at, list))
-                    }
-                    _ => None,
-                })
+                .filter(|(_, it)| it.subqueries.iter().all(is_known));
+            usable.find_map(|(at, it)| Some((at, alternatives_of(&it.scalar, relation, most)?)))
         };
         let (at, alternatives) =
             or_within(FEW_ALTERNATIVES).or_else(|| or_within(most_alternatives(work)))?;
         let condition = |scalar| guarded(scalar, &conditions[at].subqueries);
         let (mut before, mut parts) = (conditions[..at].to_vec(), Vec::new());
-        for alternative in alternatives {
+        for alternative in alternatives.iter() {
             // A long OR must leave planning enough for the rest of the query.
             let is_spent = work < 0.0 || self.made.alternatives > super::MAX_ALTERNATIVES / 10;
             if alternatives.len() > FEW_ALTERNATIVES && is_spent {
@@ -473,5 +469,33 @@ pub(super) fn is_whole_scan(node: &Node) -> bool {
         Operator::Scan(scan) => scan.bounds.is_empty(),
         Operator::Step(Step::Filter(_), input) => is_whole_scan(input),
         _ => false,
+    }
+}
+
+/// Those of an OR, or of `outer.id IN (sender, recipient)`, unless they are more than `most`.
+fn alternatives_of<'s>(
+    term: &'s Scalar,
+    table: &Relation,
+    most: usize,
+) -> Option<Cow<'s, [Scalar]>> {
+    match term {
+        Scalar::Or(list) if list.len() <= most => Some(list.into()),
+        Scalar::InList {
+            negated: false,
+            blank_padded,
+            operand,
+            list,
+        } if list.len() <= most
+            && plain_column(operand).is_some_and(|it| !table.slots.contains(&it)) =>
+        {
+            let equal = |value: &Scalar| Scalar::Compare {
+                comparison: Comparison::Eq,
+                blank_padded: *blank_padded,
+                left: operand.clone(),
+                right: Box::new(value.clone()),
+            };
+            Some(list.iter().map(equal).collect())
+        }
+        _ => None,
     }
 }

@@ -193,7 +193,11 @@ impl Planner<'_> {
             )?;
         } else if keys.is_empty() && !input.acts {
             let extremes = self.extreme_rows(aggregates, input, conditions, demand);
-            node = demand.all_rows().cheapest([Some(node), extremes])?;
+            node = match extremes {
+                // One entry of an index, also if a table that was empty grows while the plan is kept.
+                Some(ends) if input.is_table() && tests_only_for_null(&ends) => ends,
+                _ => demand.all_rows().cheapest([Some(node), extremes])?,
+            };
         }
         let step = Step::Group {
             keys: keys.to_vec(),

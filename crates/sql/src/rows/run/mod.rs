@@ -57,6 +57,8 @@ pub enum Stop {
     /// Enough reads are waiting to be sent.
     Waiting,
     TooMuchWork,
+    /// DataFusion would have been quicker.
+    Outdone,
     TooMuchMemory,
     /// It needs a WITH query that DataFusion runs for another part of the statement.
     BegunInBatches,
@@ -139,7 +141,25 @@ pub struct Execution<'e> {
     max_bytes: usize,
     work: f64,
     next_check: f64,
-    max_work: f64,
+    limits: Limits,
+    /// Work that DataFusion would have had by now for pairs of rows and for copies, beyond what was expected of that.
+    spared: f64,
+}
+
+/// The work after which an attempt stops.
+#[derive(Clone, Copy)]
+pub struct Limits {
+    /// With [`Stop::TooMuchWork`].
+    pub work: f64,
+    /// With [`Stop::Outdone`]. It grows with what the attempt spares DataFusion.
+    pub rival: f64,
+}
+
+impl Limits {
+    pub const NONE: Limits = Limits {
+        work: f64::INFINITY,
+        rival: f64::INFINITY,
+    };
 }
 
 /// The outcome means nothing if `reads` has some waiting afterwards.
@@ -149,7 +169,7 @@ pub fn attempt(
     reads: &mut Reads,
     draws: &mut Draws,
     staged: Option<&Staged<'_>>,
-    max_work: f64,
+    limits: Limits,
 ) -> Flow<Answer> {
     draws.rewind();
     let has_acted = staged.is_some_and(Staged::has_acted);
@@ -187,7 +207,8 @@ pub fn attempt(
         },
         work: 0.0,
         next_check: CHECK_WORK,
-        max_work,
+        limits,
+        spared: -plan.output.pair_work,
     };
     let (mut rows, columns) = (Vec::new(), &plan.output.columns);
     let mut spool = has_acted.then(|| Box::new(Spool::new(given.ctx)));
@@ -299,6 +320,7 @@ impl<'e> Execution<'e> {
     }
 
     fn operate(&mut self, node: &Node, consumer: Consumer<'_, 'e>) -> Flow {
+        self.spared += node.pair_work;
         match &node.operator {
             Operator::Scan(scan) => self.scan(node, scan, consumer),
             Operator::Nearest(nearest) => self.nearest(node, nearest, consumer),
@@ -355,7 +377,7 @@ impl<'e> Execution<'e> {
                 consumer(it)
             }),
             Step::Unnest { sets, keeps_row } => {
-                self.run(input, &mut |it| it.unnest(sets, *keeps_row, consumer))
+                self.run(input, &mut |it| it.unnest(node, sets, *keeps_row, consumer))
             }
             Step::Limit(limit) => self.limit(limit, input, consumer),
             Step::Distinct(keys) => {
@@ -488,7 +510,9 @@ impl<'e> Execution<'e> {
         }
         self.next_check = self.work + CHECK_WORK;
         self.ctx.cancel.check()?;
-        if self.work > self.max_work {
+        if self.work > self.limits.rival + self.spared.max(0.0) {
+            Err(Stop::Outdone)
+        } else if self.work > self.limits.work {
             Err(Stop::TooMuchWork)
         } else {
             Ok(())

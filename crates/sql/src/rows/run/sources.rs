@@ -14,6 +14,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use types::{Array, Datum, Error, Result, Row};
 
+/// Beyond so many elements it counts that DataFusion would copy the value which they come from for each, if that is read again.
+const MANY_ELEMENTS: usize = 64;
+
 pub(super) enum Set {
     Null,
     Array(Arc<Array>),
@@ -201,6 +204,7 @@ impl<'e> Execution<'e> {
 
     pub(super) fn unnest(
         &mut self,
+        node: &Node,
         values: &[(Slot, Arc<Value>)],
         keeps_row: bool,
         consumer: Consumer<'_, 'e>,
@@ -209,7 +213,15 @@ impl<'e> Execution<'e> {
             .iter()
             .map(|(_, value)| self.set(value))
             .collect::<Flow<_>>()?;
+        let mut copy_work = 0.0;
         for number in 0.. {
+            if number == MANY_ELEMENTS {
+                let sources = values.iter().flat_map(|(_, value)| &value.reads);
+                let repeated = sources.filter(|slot| node.needed.contains(slot));
+                let bytes: usize = repeated.map(|it| self.slots[*it].memory_size()).sum();
+                copy_work = bytes as f64 * cost::BATCH_COPIED_BYTE;
+            }
+            self.spared += copy_work;
             let has_row = next_elements(&mut sets, values, number, &mut self.slots)?
                 || keeps_row && number == 0;
             if !has_row {
