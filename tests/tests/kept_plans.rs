@@ -173,3 +173,20 @@ async fn literals_and_parameters_share_no_plan() {
     }
     world.end().await;
 }
+
+#[tokio::test]
+async fn an_unnamed_statement_with_declared_types_is_planned_once_for_each_list_of_them() {
+    let world = World::new().await;
+    let mut client = world.client(0).await;
+    client.ok(OBJECTS).await;
+    let (int4, int8) = (23, 20);
+    let mut made = Vec::new();
+    for oid in [int4, int4, int8, int4] {
+        let text = "SELECT v FROM t WHERE id = $1";
+        let parsed = client.session.parse("", text, &[oid]).await;
+        parsed.expect("a statement");
+        made.push(world.gateways[0].plans.made());
+    }
+    assert_eq!(made, [0, 0, 1, 1].map(|more| made[0] + more));
+    world.end().await;
+}

@@ -51,7 +51,7 @@ impl Session {
         let mut limit = self.time_limit();
         let trace = self.tracing.last.clone();
         let prepared = {
-            let prepared = pin!(self.prepare_text(sql, commented, types));
+            let prepared = pin!(self.prepare_text(sql, commented, types, !name.is_empty()));
             limit.run(trace.during(prepared)).await
         };
         let prepared = prepared.map_err(|error| {
@@ -99,6 +99,7 @@ impl Session {
         sql: &str,
         commented: Commented<'_>,
         types: &[u32],
+        is_named: bool,
     ) -> Result<Arc<Prepared>> {
         self.refresh_settings();
         let escaped = self
@@ -108,7 +109,7 @@ impl Session {
             .transpose()?;
         let sql = escaped.as_deref().unwrap_or(sql);
         let commented = escaped.as_deref().map_or(commented, Commented::of);
-        let shared = shared_text(commented, types);
+        let shared = shared_text(commented, types, is_named);
         if let Some(text) = shared.as_deref()
             && let Some(plan) = self.kept_plan(text)
         {
@@ -545,12 +546,13 @@ impl Session {
 
 /// What the plan of a Parse is found by in the plan cache, if it may be there.
 ///
-/// A driver that declares types keeps its statements prepared, by their texts. It cannot when each has another comment.
-fn shared_text<'t>(text: Commented<'t>, types: &[u32]) -> Option<Cow<'t, str>> {
+/// A driver that declares types and names its statements keeps them prepared, by their texts. It cannot when each has another comment.
+fn shared_text<'t>(text: Commented<'t>, types: &[u32], is_named: bool) -> Option<Cow<'t, str>> {
     if types.is_empty() {
         return Some(text.bare.into());
     }
-    let is_shared = text.has_comments && types.iter().all(|oid| *oid < FIRST_USER_OBJECT_ID);
+    let is_shared =
+        (text.has_comments || !is_named) && types.iter().all(|oid| *oid < FIRST_USER_OBJECT_ID);
     // No statement has a NUL.
     is_shared.then(|| format!("{}\0{types:?}", text.bare).into())
 }
