@@ -7,9 +7,10 @@ use super::format::{
 use super::{Location, apart, invalid};
 use crate::jobs::work::StoredKey;
 use bytes::Bytes;
-use futures::future::try_join_all;
+use futures::future::join_all;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::pbkdf2;
+use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use types::env::Env;
@@ -55,6 +56,15 @@ impl Seal {
         bytes.truncate(length);
         Some(bytes.into())
     }
+}
+
+/// What a location has.
+#[derive(Default)]
+pub(super) struct Backups {
+    /// The oldest first, and each after its parent.
+    pub whole: Vec<Summary>,
+    /// Those whose manifests cannot be read, by their names. A name begins with the second of its backup.
+    pub damaged: BTreeMap<String, Error>,
 }
 
 /// A location, and the seal of one of its chains.
@@ -161,15 +171,22 @@ impl Archive {
         }
     }
 
-    /// All whole backups, the oldest first, and each after its parent.
-    pub async fn backups(&self) -> Result<Vec<Summary>> {
-        let mut all = Vec::new();
+    /// One damaged manifest leaves the other backups as they are.
+    pub async fn backups(&self) -> Result<Backups> {
+        let mut all = Backups::default();
         for names in self.location.list("").await?.folders.chunks(PARALLEL_READS) {
             let reads = Vec::from_iter(names.iter().map(|name| self.manifest(name)));
-            let found = try_join_all(reads).await?;
-            all.extend(found.into_iter().flatten().map(|it| it.summary));
+            for (name, found) in names.iter().zip(join_all(reads).await) {
+                match found {
+                    Err(error) if error.state == SqlState::DATA_CORRUPTED => {
+                        let hint = format!("DROP BACKUP '{name}' IN '…' removes it.");
+                        all.damaged.insert(name.clone(), error.hint(hint));
+                    }
+                    found => all.whole.extend(found?.map(|it| it.summary)),
+                }
+            }
         }
-        all.sort_by_key(|summary| (summary.upto, summary.depth));
+        (all.whole).sort_by_key(|summary| (summary.upto, summary.depth));
         Ok(all)
     }
 

@@ -28,7 +28,7 @@ const ENTRIES: u8 = 0;
 const FILES: u8 = 1;
 pub(super) const SCHEDULES: u8 = 2;
 
-/// Entries that are kept, beside those that run, those that a chain ends with, and those that metrics tell of.
+/// Entries that are kept, beside those that run, those that a chain can go on from, and those that metrics tell of.
 const MOST_ENTRIES: usize = 200;
 
 pub(super) const WAIT: WaitPolicy = WaitPolicy::Wait {
@@ -201,9 +201,16 @@ pub(super) async fn note_deleted(instance: &Instance, names: &BTreeSet<&str>) ->
 pub(super) async fn shorten(instance: &Instance) -> Result<()> {
     let entries = entries(instance.coordinator.shards()).await?;
     let mut kept = super::standing::needed(instance, &entries).await?;
-    kept.extend(chain_ends(&entries).into_values().map(|entry| entry.id));
+    let oldest = &entries[..entries.len().saturating_sub(MOST_ENTRIES)];
+    let ends = chain_ends(&entries).into_values();
+    for end in ends.filter(|end| oldest.iter().any(|it| it.id == end.id)) {
+        let upto = (end.backup().and_then(|it| it.summary.as_ref())).map_or(0, |it| it.upto);
+        if is_kept(instance.coordinator.shards(), Timestamp(upto)).await? {
+            kept.extend([end.id]);
+        }
+    }
     let mut txn = instance.coordinator.begin(Isolation::ReadCommitted, false);
-    for entry in &entries[..entries.len().saturating_sub(MOST_ENTRIES)] {
+    for entry in oldest {
         if entry.end.is_some() && !kept.contains(&entry.id) {
             remove(&mut txn, entry_key(entry.id)).await?;
         }

@@ -277,7 +277,15 @@ impl Restoring {
                 txn.put(key, state.clone())?;
             }
         }
-        Ok(binding.notes)
+        let slots = crate::streams::slots::all(instance.coordinator.shards()).await?;
+        let mut notes = binding.notes;
+        let is_streamed = |it: &Descriptor| matches!(it, Descriptor::Table(table) if slots.iter().any(|slot| slot.database == table.database));
+        if binding.descriptors.iter().any(is_streamed) {
+            notes.push(
+                "Its rows are not sent to the replication slots of their database.".to_owned(),
+            );
+        }
+        Ok(notes)
     }
 }
 

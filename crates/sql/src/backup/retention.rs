@@ -3,7 +3,7 @@
 //! **Guarantee:** no backup goes while one that stays builds on it, or while a job of this cluster uses it. A schedule deletes only
 //! what it has made itself, and counts from its newest backup: when backups fail, the old ones stay.
 
-use super::archive::Archive;
+use super::archive::{Archive, Backups};
 use super::format::Summary;
 use super::ledger::{self, Entry, Task};
 use super::{invalid, schedules, shown_location};
@@ -27,10 +27,31 @@ pub(super) async fn expire(
         return Ok(());
     };
     // After the entries: a backup that was not running then is complete.
-    let all = archive.backups().await?;
+    let all = archive.backups().await?.whole;
     let expired = expired(&all, newest, keep_millis, used);
     ledger::note_deleted(instance, &expired).await?;
     archive.remove(&newest_first(&all, &expired)).await
+}
+
+/// Deletes what failed backups have left in a location, as when that was out of reach.
+pub(super) async fn remove_failed(instance: &Instance, url: &str) -> Result<()> {
+    let entries = ledger::entries(instance.coordinator.shards()).await?;
+    let has_failed = |it: &&Entry| it.end.as_ref().is_some_and(|end| end.failure.is_some());
+    let failed = entries.iter().filter(has_failed);
+    let failed = failed.filter(|it| it.reach.shown() == shown_location(url));
+    let names =
+        Names::from_iter(failed.filter_map(|it| Some(&*it.backup()?.summary.as_ref()?.name)));
+    if names.is_empty() {
+        return Ok(());
+    }
+    let archive = Archive::new(instance.location(url)?, &instance.env);
+    for folder in archive.location.list("").await?.folders {
+        // With a manifest it is whole, and may be in use.
+        if names.contains(&*folder) && matches!(archive.manifest(&folder).await, Ok(None)) {
+            archive.delete(&folder, |_| true).await?;
+        }
+    }
+    Ok(())
 }
 
 /// DROP BACKUP.
@@ -60,8 +81,11 @@ async fn removable(
 ) -> Result<Vec<String>> {
     let shards = instance.coordinator.shards();
     let entries = ledger::entries(shards).await?;
-    let all = archive.backups().await?;
-    if !all.iter().any(|it| it.name == name) {
+    let Backups {
+        whole: all,
+        damaged,
+    } = archive.backups().await?;
+    if !all.iter().any(|it| it.name == name) && !damaged.contains_key(name) {
         return Err(invalid(format!(
             "there is no backup \"{name}\" in this location"
         )));
@@ -94,7 +118,11 @@ async fn removable(
         return Err(needed("other backups build on it").hint(hint));
     }
     match in_use(&entries, url).is_some_and(|used| used.is_disjoint(&goes)) {
-        true => Ok(newest_first(&all, &goes)),
+        true => {
+            let mut ordered = newest_first(&all, &goes);
+            ordered.extend(damaged.contains_key(name).then(|| name.to_owned()));
+            Ok(ordered)
+        }
         false => Err(busy(name)),
     }
 }

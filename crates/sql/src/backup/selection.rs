@@ -1,6 +1,6 @@
 //! What a restore is about: the backup, the moment, and the definitions of that moment. Every owner of the job finds the same.
 
-use super::archive::Archive;
+use super::archive::{Archive, Backups};
 use super::format::{Record, Summary, time_text};
 use super::invalid;
 use super::naming::Naming;
@@ -61,10 +61,29 @@ impl Replay {
 
 /// The backup that a request means, and the timestamp in it.
 pub(super) async fn choose(archive: &Archive, request: &RestoreRequest) -> Result<(String, u64)> {
-    let mut found = match &request.backup {
-        Some(name) => Vec::from_iter(archive.manifest(name).await?.map(|it| it.summary)),
+    let Backups { whole, mut damaged } = match &request.backup {
+        Some(name) => Backups {
+            whole: Vec::from_iter(archive.manifest(name).await?.map(|it| it.summary)),
+            ..Backups::default()
+        },
         None => archive.backups().await?,
     };
+    let chosen = choose_among(whole, request);
+    let second = |name: &str| name.rsplit_once('-').map(|(second, _)| second.to_owned());
+    // It may be the one that is meant.
+    let may_be_meant = |name: &String| match &chosen {
+        Ok((own, _)) => request.as_of_micros.is_none() && second(name) >= second(own),
+        Err(_) => true,
+    };
+    match damaged.pop_last().filter(|(name, _)| may_be_meant(name)) {
+        Some((_, error)) => {
+            Err(error.hint("Name another: WITH (backup = '…'). SHOW BACKUPS lists them."))
+        }
+        None => chosen,
+    }
+}
+
+fn choose_among(mut found: Vec<Summary>, request: &RestoreRequest) -> Result<(String, u64)> {
     let has_cluster = found.iter().any(|it| it.database.is_none());
     found.retain(|it| match (&request.object, &it.database) {
         (_, None) => true,

@@ -93,8 +93,11 @@ pub(crate) async fn rows_of(
     })
 }
 
-/// The backups of a location, the oldest first.
-pub(crate) async fn listed(instance: &Instance, url: &str) -> Result<Vec<Row>> {
+/// The backups of a location, the oldest first, and what is wrong with those that cannot be shown.
+pub(crate) async fn listed(
+    instance: &Instance,
+    url: &str,
+) -> Result<(Vec<Row>, Vec<types::Error>)> {
     let archive = Archive::new(instance.location(url)?, &instance.env);
     let row = |it: &Summary| {
         vec![
@@ -110,7 +113,11 @@ pub(crate) async fn listed(instance: &Instance, url: &str) -> Result<Vec<Row>> {
             optional_text(it.schedule.as_deref()),
         ]
     };
-    Ok(archive.backups().await?.iter().map(row).collect())
+    let all = archive.backups().await?;
+    Ok((
+        all.whole.iter().map(row).collect(),
+        all.damaged.into_values().collect(),
+    ))
 }
 
 fn of_entry(entry: &Entry) -> Row {

@@ -204,10 +204,20 @@ async fn begin(
     let entries = ledger::entries(shards).await?;
     let chain = (entry.reach.shown(), backup.database);
     let last = ledger::chain_ends(&entries).get(&chain).copied();
-    let last = last.and_then(|it| it.backup()?.summary.clone());
+    // A full backup amid incremental ones must not leave a gap in their time.
+    let last = last.and_then(Entry::backup);
+    let last = last.filter(|it| request.incremental || it.request.incremental);
+    let last = last.and_then(|it| it.summary.clone());
     let passphrase = entry.reach.passphrase.as_deref();
     let mut why_full = None;
-    if let Some(last) = last.filter(|it| request.incremental && it.upto <= upto.0) {
+    if let Some(last) = last.filter(|it| it.upto <= upto.0) {
+        let is_by_hand = request.incremental && entry.schedule.is_none();
+        if is_by_hand && last.encryption.is_some() && passphrase.is_none() {
+            let message = "the last backup in this location is encrypted";
+            return Err(Error::new(SqlState::INVALID_PASSWORD, message).hint(
+                "Give its passphrase. A backup without incremental begins a chain that is not encrypted.",
+            ));
+        }
         let age_millis = upto.millis().saturating_sub(Timestamp(last.base).millis());
         if loss::last(&instance.coordinator).await? > Some(Timestamp(last.upto)) {
             why_full = Some("nodes were abandoned since the last one".to_owned());
@@ -217,7 +227,8 @@ async fn begin(
         } else {
             why_full = Some("the changes since the last one are not kept any more".to_owned());
         }
-        if why_full.is_none() && age_millis < request.full_every_millis && last.depth < MAX_DEPTH {
+        let may_build_on = request.incremental && why_full.is_none();
+        if may_build_on && age_millis < request.full_every_millis && last.depth < MAX_DEPTH {
             match parent(archive, &last, passphrase).await {
                 Ok(index) => {
                     (summary.depth, summary.base) = (last.depth + 1, last.base);
@@ -238,6 +249,7 @@ async fn begin(
     archive
         .unlock(summary.encryption.as_ref(), passphrase)
         .await?;
+    let why_full = why_full.filter(|_| request.incremental);
     let note = why_full.map(|why| format!("It is a full backup because {why}."));
     entry.notes.extend(note);
     Ok((summary, None))
@@ -245,7 +257,7 @@ async fn begin(
 
 /// The index of a backup, if all its files and those of all that it builds on are still there.
 async fn parent(archive: &mut Archive, last: &Summary, passphrase: Option<&str>) -> Result<Index> {
-    let there = archive.backups().await?;
+    let there = archive.backups().await?.whole;
     let own = Vec::from_iter(there.iter().filter(|it| it.base == last.base));
     let depths = BTreeSet::from_iter(own.iter().map(|it| it.depth));
     if (0..=last.depth).any(|depth| !depths.contains(&depth)) {

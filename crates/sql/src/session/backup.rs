@@ -80,7 +80,15 @@ impl Session {
                 let entry = Entry::of_restore(request, reach);
                 self.start_job(entry, options).await?
             }
-            BackupStatement::Show(url) => views::listed(&instance, url).await?,
+            BackupStatement::Show(url) => {
+                let (rows, damaged) = views::listed(&instance, url).await?;
+                let warning = |body| crate::response::Notice {
+                    severity: "WARNING",
+                    body,
+                };
+                self.tell(damaged.into_iter().map(warning));
+                rows
+            }
             BackupStatement::Cancel(id) => {
                 ledger::cancel(&instance, *id).await?;
                 Vec::new()

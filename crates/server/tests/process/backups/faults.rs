@@ -192,3 +192,71 @@ async fn the_commands_do_not_follow_what_is_set_for_other_nodes_and_clients() {
     assert!(is_well, "{said}");
     assert_eq!(ask(&client, "TABLE t").await, "7");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_manifest_costs_only_its_own_backup() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let node = node(folder.path(), "1");
+    let (to, client) = (url(folder.path()), node.connect().await);
+    ask(&client, "CREATE TABLE t AS SELECT 1 AS n").await;
+    ask(&client, &format!("BACKUP TO '{to}'")).await;
+    let (oldest, newest) = ("20000101-000000-abcdef", "29990101-000000-abcdef");
+    let damage = |name: &str| {
+        let place = folder.path().join("backups").join(name);
+        std::fs::create_dir(&place).expect("a folder");
+        std::fs::write(place.join("manifest.json"), "{").expect("a file");
+    };
+    damage(oldest);
+    ask(&client, &format!("BACKUP TO '{to}' WITH (incremental)")).await;
+    let shown = ask(&client, &format!("SHOW BACKUPS IN '{to}'")).await;
+    assert!(
+        shown.lines().count() == 2 && shown.contains("incremental"),
+        "{shown}"
+    );
+    ask(&client, &format!("RESTORE TABLE t AS u FROM '{to}'")).await;
+
+    // An older backup must not silently stand in for the newest.
+    damage(newest);
+    let restore = format!("RESTORE TABLE t AS v FROM '{to}'");
+    let why = refusal(&client, &restore).await;
+    assert!(why.starts_with("XX001") && why.contains(newest), "{why}");
+    ask(&client, &format!("DROP BACKUP '{newest}' IN '{to}'")).await;
+    ask(&client, &restore).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_chain_keeps_its_time_through_a_plain_backup_and_its_passphrase_through_a_slip() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let node = node(folder.path(), "1");
+    let (to, client) = (url(folder.path()), node.connect().await);
+    ask(&client, "CREATE TABLE t AS SELECT 1 AS n").await;
+    ask(&client, &format!("BACKUP TO '{to}' WITH (incremental)")).await;
+    let before = super::moment(&client).await;
+    ask(&client, "DELETE FROM t").await;
+    ask(&client, &format!("BACKUP TO '{to}'")).await;
+    let slot = "SELECT pg_create_logical_replication_slot('s', 'test_decoding')";
+    ask(&client, slot).await;
+    ask(
+        &client,
+        &format!("RESTORE TABLE t AS u FROM '{to}' AS OF '{before}'"),
+    )
+    .await;
+    assert_eq!(ask(&client, "SELECT n FROM u").await, "1");
+    let note = ask(
+        &client,
+        "SELECT note FROM phantom.backups WHERE note IS NOT NULL",
+    )
+    .await;
+    assert!(note.contains("replication slots"), "{note}");
+    let confirmed =
+        "phantomdb_replication_slot_confirmed_timestamp_seconds{database=\"phantom\",name=\"s\"}";
+    assert!(crate::node::eventually("the slot's metric", || node.try_metric(confirmed)) > 0.0);
+
+    ask(
+        &client,
+        &format!("BACKUP TO '{to}' WITH (passphrase = 'x')"),
+    )
+    .await;
+    let why = refusal(&client, &format!("BACKUP TO '{to}' WITH (incremental)")).await;
+    assert!(why.starts_with("28P01"), "{why}");
+}
