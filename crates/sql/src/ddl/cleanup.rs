@@ -53,8 +53,9 @@ const PAUSE: Duration = Duration::from_micros(50);
 const PLAIN_BATCHES: u32 = 10;
 const PLAIN_PAUSE: Duration = Duration::from_secs(5);
 
-/// Where somebody may still read what is to be deleted.
+/// Where somebody may still read what is to be deleted. A slot or a chain of backups may do so for hours, so the pause grows with the wait.
 const WAIT: Duration = Duration::from_millis(200);
+const LONGEST_WAIT: Duration = Duration::from_secs(10);
 
 impl Position {
     /// After a batch that has failed: none of its rows count as deleted.
@@ -68,7 +69,7 @@ impl Position {
     /// How long to rest after a batch of so many rows, `since` after the cleaner's begin.
     pub fn pause_after(&self, rows: u32, since: Duration) -> Duration {
         if rows == 0 {
-            return WAIT;
+            return (since / 8).clamp(WAIT, LONGEST_WAIT);
         }
         if self.plain_batches >= PLAIN_BATCHES {
             return PLAIN_PAUSE;

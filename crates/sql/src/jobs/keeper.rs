@@ -25,6 +25,8 @@ const BEAT_EVERY: Duration = Duration::from_millis(500);
 const LOST_AFTER: Duration = Duration::from_millis(1500);
 /// Ended jobs that are shown: the last ones.
 const MOST_SHOWN: usize = 100;
+/// So are all that have ended within so long: a session may still wait to hear of that.
+const LEAST_SHOWN_MICROS: i64 = 10_000_000;
 /// How often a client's session looks whether its job has ended, if another node does it.
 const ASK_EVERY: Duration = Duration::from_millis(100);
 /// How long a canceled statement waits for what it has begun to be undone.
@@ -44,6 +46,16 @@ pub struct Jobs {
 struct Seen {
     life: (u64, u64),
     since_nanos: u64,
+}
+
+/// The ended jobs that are no longer to be shown. Ids say nothing of their order: each node has a block of its own.
+fn forgotten(jobs: &[Job], now_micros: i64) -> Vec<ObjectId> {
+    let end_of = |job: &Job| Some((job.end.as_ref()?.at_micros, job.id));
+    let mut ends = Vec::from_iter(jobs.iter().filter_map(end_of));
+    ends.sort_unstable();
+    ends.truncate(ends.len().saturating_sub(MOST_SHOWN));
+    ends.retain(|(at, _)| now_micros - at >= LEAST_SHOWN_MICROS);
+    ends.into_iter().map(|(_, id)| id).collect()
 }
 
 /// A step that panics fails its job, which is then undone. Otherwise the job would stay with an owner that does nothing.
@@ -76,10 +88,8 @@ impl Instance {
         let jobs = all(self.coordinator.shards()).await?;
         let now_nanos = self.env.clock.monotonic_nanos();
         seen.retain(|id, _| jobs.iter().any(|job| job.id == *id));
-        let ended = jobs.iter().filter(|job| job.end.is_some());
-        let too_many = ended.clone().count().saturating_sub(MOST_SHOWN);
-        for job in ended.take(too_many) {
-            self.forget_job(job.id).await?;
+        for id in forgotten(&jobs, self.env.clock.wall_micros()) {
+            self.forget_job(id).await?;
         }
         for job in jobs.iter().filter(|job| job.end.is_none()) {
             if self.jobs.owned.lock().get(&job.id) == Some(&job.token)
@@ -281,4 +291,33 @@ pub(crate) fn canceled() -> Error {
         SqlState::QUERY_CANCELED,
         "canceling statement due to user request",
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_jobs_that_ended_first_are_forgotten_whatever_their_ids() {
+        let ended = |id: ObjectId| {
+            let mut job = Job {
+                id,
+                work: Work::Backup,
+                command: "BACKUP".to_owned(),
+                database: 1,
+                pid: 1,
+                token: 1,
+                beats: 0,
+                canceled: false,
+                begun_micros: 0,
+                settings: Default::default(),
+                end: None,
+            };
+            job.finish(1000 - i64::from(id), None);
+            job
+        };
+        let jobs = Vec::from_iter((1..=102).map(ended));
+        assert!(forgotten(&jobs, 1000).is_empty());
+        assert_eq!(forgotten(&jobs, 1000 + LEAST_SHOWN_MICROS), [102, 101]);
+    }
 }
