@@ -112,11 +112,23 @@ groups:
         annotations:
           summary: "The newest good backup is {{ $value | humanizeDuration }} old."
       - alert: PhantomDBSubscriptionStopped
-        expr: max by (database, name) (phantomdb_subscription_enabled == 0 or delta(phantomdb_subscription_errors[5m]) > 0)
+        expr: max by (database, name) (phantomdb_subscription_enabled == 0 or phantomdb_subscription_retrying == 1 or delta(phantomdb_subscription_errors[5m]) > 0)
         for: 15m
         labels: { severity: warning }
         annotations:
           summary: "Subscription {{ $labels.name }} is disabled or keeps failing, and its publisher's log grows. See phantom.subscriptions."
+      - alert: PhantomDBSlotBehind
+        # A quarter of the default --gc-ttl.
+        expr: time() - max by (database, name) (phantomdb_replication_slot_confirmed_timestamp_seconds) > 3600
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The client of slot {{ $labels.name }} is {{ $value | humanizeDuration }} behind. Beyond --gc-ttl its changes are lost."
+      - alert: PhantomDBPreparedTransactionOld
+        expr: time() - (max(phantomdb_oldest_prepared_transaction_timestamp_seconds) > 0) > 900
+        labels: { severity: warning }
+        annotations:
+          summary: "A prepared transaction has kept its locks for {{ $value | humanizeDuration }}. See pg_prepared_xacts."
       - alert: PhantomDBPanics
         expr: increase(phantomdb_panics_total[15m]) > 0
         labels: { severity: warning }

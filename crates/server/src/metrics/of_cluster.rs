@@ -1,4 +1,4 @@
-//! How the cluster's backups, subscriptions and ids stand. Every node tells the same, read from the cluster when it is asked.
+//! How the cluster's backups, subscriptions, slots, prepared transactions and ids stand. Every node tells the same, read from the cluster when it is asked.
 
 use super::gauges::{Labels, write_gauge};
 use sql::backup::Standing;
@@ -14,6 +14,16 @@ const READ_TIMEOUT: Duration = Duration::from_secs(1);
 const IDS: (&str, &str) = (
     "phantomdb_ids_used_ratio",
     "The share of the cluster's object ids and data ids that is used",
+);
+
+const SLOTS: (&str, &str) = (
+    "phantomdb_replication_slot_confirmed_timestamp_seconds",
+    "The moment up to which the slot's client has confirmed all changes",
+);
+
+const PREPARED: (&str, &str) = (
+    "phantomdb_oldest_prepared_transaction_timestamp_seconds",
+    "When the oldest prepared transaction was prepared; 0 if there is none",
 );
 
 /// Name, help and value.
@@ -50,11 +60,16 @@ const BACKUPS: [Gauge<Standing>; 6] = [
     }),
 ];
 
-const SUBSCRIPTIONS: [Gauge<subscriptions::Standing>; 4] = [
+const SUBSCRIPTIONS: [Gauge<subscriptions::Standing>; 5] = [
     (
         "phantomdb_subscription_enabled",
         "1 if the subscription is enabled",
         |it| Some(it.is_enabled.into()),
+    ),
+    (
+        "phantomdb_subscription_retrying",
+        "1 if its last attempt has failed, as when the publisher is out of reach",
+        |it| Some(it.is_retrying.into()),
     ),
     (
         "phantomdb_subscription_errors",
@@ -93,11 +108,16 @@ impl ClusterMetrics {
             let _turn = self.turn.lock().await;
             let ids = self.instance.ids.used_shares();
             let subscriptions = self.instance.subscription_standings();
-            futures::future::try_join3(self.instance.backup_standings(), subscriptions, ids).await
+            let (backups, left) = (
+                self.instance.backup_standings(),
+                self.instance.left_behind(),
+            );
+            futures::future::try_join4(backups, subscriptions, ids, left).await
         };
         let mut page = String::new();
         match tokio::time::timeout(READ_TIMEOUT, read).await {
-            Ok(Ok((backups, subscriptions, ids))) => {
+            Ok(Ok((backups, subscriptions, ids, left))) => {
+                write_left_behind(&mut page, &left);
                 write_gauge(
                     &mut page,
                     IDS,
@@ -123,6 +143,18 @@ impl ClusterMetrics {
         }
         page
     }
+}
+
+fn write_left_behind(page: &mut String, left: &sql::monitor::left_behind::LeftBehind) {
+    write_gauge(
+        page,
+        SLOTS,
+        &left.slots,
+        |it| vec![("database", &it.database), ("name", &it.name)],
+        |it| Some(seconds(it.confirmed_micros)),
+    );
+    let oldest = [left.prepared_micros.map_or(0.0, seconds)];
+    write_gauge(page, PREPARED, &oldest, |_| Vec::new(), |it| Some(*it));
 }
 
 fn labels(standing: &Standing) -> Labels<'_> {

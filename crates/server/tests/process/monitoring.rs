@@ -210,6 +210,8 @@ async fn any_node_counts_the_statements_of_all_and_has_the_metrics_that_deploy_n
     run(&a, &yearly).await;
     let idle = "CREATE SUBSCRIPTION s CONNECTION 'port=1' PUBLICATION p WITH (connect = false)";
     run(&a, idle).await;
+    let slot = "SELECT pg_create_logical_replication_slot('s', 'pgoutput')";
+    run(&a, slot).await;
     serde_json::from_str::<Value>(DASHBOARD).expect("JSON");
     let wanted = &named(DASHBOARD) | &named(ALERTS);
     let began = Instant::now();

@@ -49,6 +49,7 @@ pub(crate) async fn rows(ctx: &StatementContext) -> Vec<Row> {
     let uses = Uses::of(&ctx.catalog, &report.uses);
 
     let mut rows = long_transactions(ctx, &survey);
+    rows.extend(super::left_behind::insights(ctx).await.unwrap_or_default());
     rows.extend(used_ids(&instance).await);
     rows.extend(missing_indexes(ctx, &instance, &statements, &uses).await);
     rows.extend(products(ctx, &instance, &statements).await);
@@ -60,7 +61,7 @@ pub(crate) async fn rows(ctx: &StatementContext) -> Vec<Row> {
     rows
 }
 
-fn row(kind: &str, object: &str, finding: &str, statement: Option<&str>) -> Row {
+pub(super) fn row(kind: &str, object: &str, finding: &str, statement: Option<&str>) -> Row {
     let (shard, load) = (Datum::Null, Datum::Null);
     let (finding, statement) = (text(finding), optional_text(statement));
     vec![text(kind), text(object), shard, load, finding, statement]
@@ -95,7 +96,7 @@ fn quoted(line: &StatementLine) -> String {
     format!("{start}{rest}")
 }
 
-fn period(micros: i64) -> String {
+pub(super) fn period(micros: i64) -> String {
     match micros.max(0) / 1_000_000 {
         seconds @ ..120 => format!("{seconds} s"),
         seconds @ ..7200 => format!("{} min", seconds / 60),
@@ -272,9 +273,14 @@ fn condition(child: &Table, parent: &Table) -> Option<String> {
     Some(terms.collect::<Vec<_>>().join(" AND "))
 }
 
+/// From which age on a transaction counts as long to the session that asks.
+pub(super) fn long_transaction_micros(ctx: &StatementContext) -> Option<i64> {
+    let millis: u32 = ctx.effects.setting(LONG_TRANSACTION_TIME)?.parse().ok()?;
+    Some(i64::from(millis) * 1000)
+}
+
 fn long_transactions(ctx: &StatementContext, survey: &Survey) -> Vec<Row> {
-    let millis = ctx.effects.setting(LONG_TRANSACTION_TIME);
-    let Some(millis) = millis.and_then(|it| it.parse::<u32>().ok()) else {
+    let Some(long_micros) = long_transaction_micros(ctx) else {
         return Vec::new();
     };
     let now = ctx.env.clock.wall_micros();
@@ -282,7 +288,7 @@ fn long_transactions(ctx: &StatementContext, survey: &Survey) -> Vec<Row> {
     for session in &survey.sessions {
         let (pid, activity) = (session.pid, &session.activity);
         let age = activity.transaction_start.map(|start| (now - start).max(0));
-        let Some(age) = age.filter(|age| *age >= i64::from(millis) * 1000) else {
+        let Some(age) = age.filter(|age| *age >= long_micros) else {
             continue;
         };
         // One that waits for a lock is not the cause.

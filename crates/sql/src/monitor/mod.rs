@@ -14,6 +14,7 @@ pub(crate) mod databases;
 mod exposition;
 pub(crate) mod functions;
 pub(crate) mod hints;
+pub mod left_behind;
 pub mod log;
 pub(crate) mod shape;
 pub(crate) mod tally;

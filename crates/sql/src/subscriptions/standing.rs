@@ -11,6 +11,8 @@ pub struct Standing {
     pub database: String,
     pub name: String,
     pub is_enabled: bool,
+    /// Its last attempt has failed, also for a reason that may pass, such as a publisher out of reach.
+    pub is_retrying: bool,
     /// Of copies and of changes, since it was made.
     pub errors: i64,
     /// Updates and deletions that found no row.
@@ -36,6 +38,7 @@ impl Instance {
                 database: catalog.database(it.database)?.name.clone(),
                 name: it.name,
                 is_enabled: it.job.is_some(),
+                is_retrying: it.job.is_some() && it.report.phase == stored::Phase::Retrying,
                 errors: it.report.copy_errors + it.report.apply_errors,
                 missing_rows: it.report.missing_rows,
                 commit_micros: it.report.commit_micros,
