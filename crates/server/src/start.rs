@@ -431,6 +431,7 @@ async fn open(
     ));
     let sql_addr = listening.sql;
     let doors = Doors {
+        address: Some(sql_addr.ip().to_string()),
         port: sql_addr.port(),
         has_tls: config.tls.is_some(),
         hba_file: (config.hba_file.as_ref()).map(|it| it.display().to_string()),

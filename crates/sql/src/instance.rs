@@ -83,6 +83,8 @@ pub struct InstanceOptions {
 /// How clients reach the node, as settings such as `port` and `ssl` show it; the host sees to it.
 #[derive(Clone, Debug, Default)]
 pub struct Doors {
+    /// The address that it listens at.
+    pub address: Option<String>,
     pub port: u16,
     pub has_tls: bool,
     pub socket_folder: Option<String>,

@@ -87,7 +87,15 @@ impl Catalog {
 
     /// Whether a table of the schema has a constraint of this name, other than a NOT NULL.
     pub fn has_constraint_in(&self, schema: ObjectId, name: &str) -> bool {
-        (self.tables_under(Key::name(schema, name))).any(|it| it.has_constraint(name))
+        self.tables_with_constraint(schema, name).next().is_some()
+    }
+
+    pub fn tables_with_constraint(
+        &self,
+        schema: ObjectId,
+        name: &str,
+    ) -> impl Iterator<Item = &Arc<Table>> {
+        (self.tables_under(Key::name(schema, name))).filter(move |it| it.has_constraint(name))
     }
 
     /// Whether another table of its schema has a NOT NULL of this name.

@@ -141,8 +141,16 @@ pub(super) fn choose_constraint_name(
     second: Option<&str>,
     label: &str,
 ) -> String {
+    // The copy of a constraint that this statement has dropped goes only at its end.
+    let is_left_over = |holder: &std::sync::Arc<Table>, name: &str| {
+        let checks = holder.checks.iter().map(|it| (&it.name, it.oid));
+        let mut own = checks.chain(holder.foreign_keys.iter().map(|it| (&it.name, it.oid)));
+        own.any(|(own, oid)| own == name && holder.original_of(oid).is_some())
+            && (d.catalog.with_ancestors(holder)).any(|it| it.oid == table.oid)
+    };
     choose(&table.name, second, label, |name| {
-        table.has_constraint(name) || d.catalog.has_constraint_in(table.schema, name)
+        let mut holders = d.catalog.tables_with_constraint(table.schema, name);
+        table.has_constraint(name) || holders.any(|it| !is_left_over(it, name))
     })
 }
 

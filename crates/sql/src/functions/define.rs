@@ -79,6 +79,22 @@ impl<'a> Definitions<'a> {
         });
     }
 
+    /// The same, called with NULLs too.
+    pub fn nullable_returning(
+        &mut self,
+        signature: &'static str,
+        returns: SqlType,
+        evaluate: Evaluate,
+    ) {
+        self.registry.add(ScalarFunction {
+            returns: ReturnType::Exact(returns),
+            volatility: self.volatility,
+            strict: false,
+            evaluate,
+            ..constant(signature)
+        });
+    }
+
     /// For adding functions of another volatility.
     pub fn with(&mut self, volatility: Volatility) -> Definitions<'_> {
         Definitions::new(self.registry, volatility)

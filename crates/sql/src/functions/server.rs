@@ -92,6 +92,11 @@ pub(super) fn register(registry: &mut Registry) {
         crate::monitor::functions::live_rows(ctx, oid(args, 0)?)
     });
     of_databases(d);
+    d.nullable_returning(
+        "set pg_stat_get_activity(int4) text",
+        set_of(session()),
+        sessions,
+    );
     d.returning(
         "pg_control_system() text",
         SqlType::Composite(control_system()),
@@ -201,6 +206,26 @@ fn absent(d: &mut Definitions<'_>) {
 fn client(ctx: &StatementContext) -> Result<Option<SocketAddr>> {
     let (_, session) = ctx.effects.session()?;
     Ok(session.activity.lock().client)
+}
+
+fn sessions(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
+    let (instance, _) = ctx.effects.session()?;
+    let pid = args[0].as_i64().map(|it| it as i32);
+    ctx.answer_value("pg_stat_get_activity", || {
+        let ctx = ctx.clone();
+        MaybeReady::pending(async move {
+            let (rows, row) = (
+                activity::function_rows(&ctx, instance.survey(false).await, pid)?,
+                session(),
+            );
+            let records = rows.into_iter().map(|it| row.record(it)).collect();
+            Ok(array(SqlType::Composite(row), records))
+        })
+    })
+}
+
+fn session() -> CompositeType {
+    row_type(activity::function_columns().map(|(name, .., sql_type)| (name, sql_type)))
 }
 
 fn analysed_at(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {

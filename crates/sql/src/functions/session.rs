@@ -66,6 +66,7 @@ const WAITING: &[&str] = &[
     "pg_stat_statements_reset",
     "pg_stat_get_last_analyze_time",
     "pg_stat_get_live_tuples",
+    "set pg_stat_get_activity",
     "pg_control_system",
     "nextval",
     "setval",

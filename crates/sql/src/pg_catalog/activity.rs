@@ -4,7 +4,7 @@
 //! it, which is what the usual queries for blocked sessions join on. Each open transaction also has the lock on its own virtual id.
 
 use super::VirtualTable;
-use super::definitions::RowBuilder;
+use super::definitions::{RowBuilder, definition};
 use super::relations::role_name;
 use super::value::*;
 use crate::access::roles::READ_ALL_STATS;
@@ -33,6 +33,52 @@ pub async fn rows_of(table: &VirtualTable, ctx: &StatementContext) -> Option<Res
     };
     let (instance, _) = ctx.effects.session().ok()?;
     Some(rows(ctx, &instance.survey(table.name == "pg_locks").await))
+}
+
+/// The columns of `pg_stat_get_activity`, with their names in the views where those differ.
+const ACTIVITY: &str = "datid pid usesysid application_name state query wait_event_type wait_event xact_start query_start backend_start \
+    state_change client_addr client_hostname client_port backend_xid backend_xmin backend_type ssl sslversion=version sslcipher=cipher sslbits=bits \
+    ssl_client_dn=client_dn ssl_client_serial=client_serial ssl_issuer_dn=issuer_dn gss_auth=gss_authenticated gss_princ=principal gss_enc=encrypted leader_pid query_id";
+const ACTIVITY_VIEWS: [&str; 3] = ["pg_stat_activity", "pg_stat_ssl", "pg_stat_gssapi"];
+
+/// Of each column of `pg_stat_get_activity`: its name, the number of its view, and its place and type there.
+pub fn function_columns() -> impl Iterator<Item = (&'static str, usize, usize, SqlType)> {
+    ACTIVITY.split_whitespace().map(|word| {
+        let (name, shown) = word.split_once('=').unwrap_or((word, word));
+        let found = ACTIVITY_VIEWS.iter().enumerate().find_map(|(view, of)| {
+            let columns = &definition("pg_catalog", of)?.columns;
+            let at = columns.iter().position(|it| it.name == shown)?;
+            Some((name, view, at, columns[at].sql_type.clone()))
+        });
+        found.expect("one of the views has it")
+    })
+}
+
+/// The rows of `pg_stat_get_activity`: that of one session, or of all.
+pub fn function_rows(
+    ctx: &StatementContext,
+    mut survey: Survey,
+    pid: Option<i32>,
+) -> Result<Vec<Row>> {
+    survey
+        .sessions
+        .retain(|it| pid.is_none_or(|pid| it.pid == pid));
+    let (columns, encrypted) = (
+        Vec::from_iter(function_columns()),
+        pg_stat_ssl(ctx, &survey)?,
+    );
+    let sessions = survey.sessions.iter().zip(pg_stat_activity(ctx, &survey)?);
+    let rows = sessions.map(|(session, activity)| {
+        let ssl = encrypted
+            .iter()
+            .find(|it| it[0].as_i64() == Some(session.pid.into()));
+        let views = [Some(&activity), ssl, None];
+        let values = columns
+            .iter()
+            .map(|(_, view, at, _)| Some(views[*view]?[*at].clone()));
+        values.map(|it| it.unwrap_or(Datum::Null)).collect()
+    });
+    Ok(rows.collect())
 }
 
 fn lock_type(key: &[u8]) -> &'static str {

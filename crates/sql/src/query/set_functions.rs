@@ -56,6 +56,7 @@ pub(crate) fn is_set_returning(name: &str) -> bool {
                 | "pg_show_all_settings"
                 | "pg_available_extensions"
                 | "pg_control_checkpoint"
+                | "pg_stat_get_activity"
                 | "pg_stat_get_progress_info"
                 | "pg_ls_waldir"
                 | "pg_ls_archive_statusdir"

@@ -78,6 +78,7 @@ impl Settings {
     /// Those of a new session. `max_connections`: how many the node takes.
     pub fn new(max_connections: usize, doors: &Doors) -> Self {
         let mut settings = Settings::default();
+        settings.put("listen_addresses".into(), doors.address.clone());
         settings.put("port".into(), Some(doors.port.to_string()));
         settings.put("ssl".into(), doors.has_tls.then(|| "on".into()));
         settings.put(

@@ -191,6 +191,7 @@ const FIXED: &[Definition] = &[
     silent("lc_collate", Kind::Fixed, "C"),
     silent("lc_ctype", Kind::Fixed, "C.UTF-8"),
     // Of the node: see `Settings::new`.
+    silent("listen_addresses", Kind::Fixed, ""),
     silent("max_connections", Kind::Fixed, "0"),
     silent("port", Kind::Fixed, "0"),
     silent("ssl", Kind::Fixed, "off"),

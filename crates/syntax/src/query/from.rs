@@ -183,7 +183,7 @@ impl Parser<'_> {
                 Inner::Tables(_) if lateral => Err(self.unexpected()),
                 Inner::Tables(tables) => Ok(TableFactor::NestedJoin {
                     table_with_joins: tables,
-                    alias: self.table_alias(false)?,
+                    alias: self.table_alias(None)?,
                 }),
             };
         }
@@ -235,7 +235,12 @@ impl Parser<'_> {
     ) -> Result<TableFactor> {
         use sqlparser::ast::{FunctionArg, FunctionArgExpr};
         let with_ordinality = self.eat_all(&[K::With, K::Ordinality]);
-        let alias = self.table_alias(!with_ordinality)?;
+        let alias = self.table_alias(
+            name.0
+                .last()
+                .and_then(|it| it.as_ident())
+                .filter(|_| !with_ordinality),
+        )?;
         if lateral {
             return Ok(TableFactor::Function {
                 lateral,
@@ -332,7 +337,7 @@ impl Parser<'_> {
         Ok(TableFactor::Derived {
             lateral,
             subquery,
-            alias: self.table_alias(false)?,
+            alias: self.table_alias(None)?,
             sample: None,
         })
     }
@@ -355,7 +360,7 @@ impl Parser<'_> {
                 Inner::Tables(tables) => {
                     let relation = TableFactor::NestedJoin {
                         table_with_joins: tables,
-                        alias: self.table_alias(false)?,
+                        alias: self.table_alias(None)?,
                     };
                     self.inner_tables(relation)?
                 }
@@ -377,17 +382,18 @@ impl Parser<'_> {
         Ok(Inner::Tables(Box::new(TableWithJoins { relation, joins })))
     }
 
-    /// `[AS] t (a, b)`. The columns of functions may have types.
-    fn table_alias(&mut self, typed: bool) -> Result<Option<TableAlias>> {
-        let explicit = self.eat(K::As);
-        let is_unnamed = typed && explicit && self.at(Symbol::LeftParen);
+    /// `[AS] t (a, b)`. The columns of a `function` may have types, and need no other name than its own.
+    fn table_alias(
+        &mut self,
+        function: Option<&sqlparser::ast::Ident>,
+    ) -> Result<Option<TableAlias>> {
+        let (explicit, typed) = (self.eat(K::As), function.is_some());
         if !explicit && !self.at_column_id() {
             return Ok(None);
         }
-        let name = if is_unnamed {
-            sqlparser::ast::Ident::new("record")
-        } else {
-            self.column_id()?
+        let name = match function.filter(|_| explicit && self.at(Symbol::LeftParen)) {
+            Some(function) => function.clone(),
+            None => self.column_id()?,
         };
         let mut columns = Vec::new();
         if self.at(Symbol::LeftParen) {
@@ -441,7 +447,7 @@ impl Parser<'_> {
     }
 
     fn sampled(&mut self, name: ObjectName) -> Result<TableFactor> {
-        let alias = self.table_alias(false)?;
+        let alias = self.table_alias(None)?;
         if self.at(K::Tablesample) && self.is_word(1, "system_rows") {
             return self.random_rows(name, alias);
         }
