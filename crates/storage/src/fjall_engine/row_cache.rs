@@ -261,11 +261,22 @@ impl RowCache {
 
     /// To be called before the tree changes in another way, from `first` to `last`.
     pub fn begin_change(&self, first: &[u8], last: &[u8]) -> Writing<'_> {
-        let mut state = self.state_mut();
+        self.begin_changes([(first, last)].into_iter())
+    }
+
+    /// The same for several ranges.
+    pub fn begin_changes<'k>(
+        &self,
+        ranges: impl Iterator<Item = (&'k [u8], &'k [u8])>,
+    ) -> Writing<'_> {
+        let (mut state, mut touched) = (self.state_mut(), Vec::new());
         self.singles.forget_all();
-        self.lose_all(&mut state, first, last);
-        state.dead.cut(first, last);
-        let generation = self.begin(&mut state, vec![(first.into(), last.into())]);
+        for (first, last) in ranges {
+            self.lose_all(&mut state, first, last);
+            state.dead.cut(first, last);
+            touched.push((first.into(), last.into()));
+        }
+        let generation = self.begin(&mut state, touched);
         Writing {
             cache: self,
             generation,

@@ -14,6 +14,7 @@ use std::fs::File;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
+use types::key::INDEX_PREFIX_LEN;
 
 /// Of rows between two syncs of the table's file: some milliseconds of a disk's time.
 const STEP_BYTES: usize = 2 << 20;
@@ -28,8 +29,8 @@ pub struct Run<'e> {
     opened: &'e Opened,
     keyspace: Keyspace,
     tables: Vec<Table<'e>>,
-    /// The first and the last.
-    keys: Option<(Vec<u8>, Vec<u8>)>,
+    /// The first and the last in each index of `data`: what is cached of the tables between those stays.
+    keys: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
 struct Table<'e> {
@@ -46,7 +47,7 @@ impl<'e> Run<'e> {
             opened,
             keyspace,
             tables: Vec::new(),
-            keys: None,
+            keys: Vec::new(),
         }
     }
 
@@ -84,8 +85,13 @@ impl<'e> Run<'e> {
                 bytes: 0,
             });
         }
-        let (_, last) = self.keys.get_or_insert_with(|| (key.to_vec(), Vec::new()));
-        key[..].clone_into(last);
+        match self.keys.last_mut() {
+            _ if self.keyspace != Keyspace::Data => {}
+            Some((first, last)) if first.get(..INDEX_PREFIX_LEN) == key.get(..INDEX_PREFIX_LEN) => {
+                key[..].clone_into(last)
+            }
+            _ => self.keys.push((key.to_vec(), key.to_vec())),
+        }
         let table = self.tables.last_mut().expect("there is one with room");
         let steps = table.bytes / STEP_BYTES;
         table.bytes += key.len() + value.len();
@@ -104,9 +110,9 @@ impl<'e> Run<'e> {
         engine.sync_journal()?;
         let keys = self
             .keys
-            .as_ref()
-            .filter(|_| self.keyspace == Keyspace::Data);
-        let _writing = keys.map(|(first, last)| engine.row_cache.begin_change(first, last));
+            .iter()
+            .map(|(first, last)| (&first[..], &last[..]));
+        let _writing = (!self.keys.is_empty()).then(|| engine.row_cache.begin_changes(keys));
         #[expect(clippy::disallowed_methods, reason = "a real disk's own speed")]
         let began = Instant::now();
         // One that fails may be in the tree all the same, and keeps its file.

@@ -8,7 +8,8 @@
 //! - A writer cuts its keys out of the ranges before the tree shows them. Removals from the tree leave a range dead.
 //! - What a scan has seen may have been written since its snapshot. Unless the last writes rule that out, the range is only *watched*: it is
 //!   cut like any other, and is dead once a later snapshot has found it so.
-//! - Neighbours are joined when they are old: a reader that is a moment behind walks over the young ones, not over all.
+//! - Neighbours are joined once their deletions lie further back than apart. So they stay few, and a reader of the past walks over
+//!   no more time's deletions than it is behind.
 
 use super::Key;
 use std::collections::BTreeMap;
@@ -20,8 +21,7 @@ use types::key::INDEX_PREFIX_LEN;
 
 /// With one more, the half that was used longest ago goes. Each takes about 150 bytes.
 const MAX_RANGES: usize = 4096;
-/// Hardly any scan reads a timestamp, or from a generation, that lies further behind that of another.
-const OLD_MILLIS: u64 = 1000;
+/// Hardly any scan has a snapshot that lies further behind that of another.
 const OLD_GENERATIONS: u64 = 64;
 
 /// What a scan reads.
@@ -46,6 +46,8 @@ struct Dead {
     since: u64,
     /// `None`: it is only watched.
     newest: Option<Timestamp>,
+    /// The lowest `newest` of the ranges that it was joined of.
+    earliest: Timestamp,
     /// The last jump over it.
     used: AtomicU64,
 }
@@ -127,6 +129,7 @@ impl DeadRanges {
             end: Key::from_slice(end),
             since: now,
             newest: is_dead.then_some(newest),
+            earliest: newest,
             used: AtomicU64::new(0),
         };
         let mut covered = Key::from_slice(start);
@@ -149,16 +152,25 @@ impl DeadRanges {
 
     /// Joins it with the range before it if both are old to this reader.
     fn add(&mut self, start: Key, dead: Dead, reader: Reader) {
-        let behind = Reader {
-            generation: reader.generation.saturating_sub(OLD_GENERATIONS),
-            at: reader.at.minus_millis(OLD_MILLIS),
+        let generation = reader.generation.saturating_sub(OLD_GENERATIONS);
+        let is_old = |it: &Dead| {
+            it.is_dead_for(Reader {
+                generation,
+                ..reader
+            })
+        };
+        let are_close = |a: &Dead, b: &Dead| {
+            let newest = a.newest.max(b.newest).unwrap_or(reader.at).0;
+            newest - a.earliest.min(b.earliest).0 <= reader.at.0 - newest
         };
         match self.before(&start) {
             Some(before)
                 if before.end == start
-                    && before.is_dead_for(behind)
-                    && dead.is_dead_for(behind) =>
+                    && is_old(before)
+                    && is_old(&dead)
+                    && are_close(before, &dead) =>
             {
+                before.earliest = before.earliest.min(dead.earliest);
                 before.end = dead.end;
                 before.since = before.since.max(dead.since);
                 before.newest = before.newest.max(dead.newest);
@@ -264,9 +276,11 @@ mod tests {
         for job in 1..1000 {
             note(&mut ranges, &key(0), &key(job), reader(8 * job, 100 * job));
         }
-        assert!(ranges.ranges.len() <= 12);
-        let lagging = reader(8 * 995, 100 * 995);
-        assert_eq!(jump(&ranges, &key(0), false, lagging), Some(&key(995)[..]));
+        assert!(ranges.ranges.len() <= 30);
+        for lag in [1, 10, 100, 400] {
+            let border = jump(&ranges, &key(0), false, reader(8 * 999, 100 * (999 - lag)));
+            assert!(border >= Some(&key(999 - 2 * lag)[..]), "{lag}");
+        }
     }
 
     #[test]
