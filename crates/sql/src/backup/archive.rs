@@ -249,7 +249,11 @@ impl Archive {
         // A name of nothing would be the location itself.
         for backup in Vec::from_iter(left.filter(|name| !name.is_empty())) {
             // With its manifest it is whole, and may be needed by now.
-            if self.manifest(backup).await?.is_none() {
+            let is_whole = match self.manifest(backup).await {
+                Err(error) if error.state == SqlState::DATA_CORRUPTED => false,
+                found => found?.is_some(),
+            };
+            if !is_whole {
                 self.delete(backup, |_| true).await?;
                 self.location.delete(&format!("{backup}{DELETED}")).await?;
             }

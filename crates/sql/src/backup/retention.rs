@@ -91,8 +91,11 @@ async fn removable(
         )));
     }
     let mut goes = Names::from([name]);
+    let named = all.iter().find(|it| it.name == name);
     for backup in &all {
-        if backup.parent.as_deref().is_some_and(|it| goes.contains(it)) {
+        if backup.parent.as_deref().is_some_and(|it| goes.contains(it))
+            || named.is_some_and(|named| is_earlier_in_chain(named, backup))
+        {
             goes.insert(&backup.name);
         }
     }
@@ -167,6 +170,15 @@ fn expired<'a>(
             name = parent;
         }
     }
+    // A parent whose manifest is damaged hides what it builds on.
+    let lacks_parent =
+        |it: &&Summary| (it.parent.as_deref()).is_some_and(|it| !parents.contains_key(it));
+    for orphan in all.iter().filter(lacks_parent) {
+        if stays.contains(orphan.name.as_str()) {
+            let earlier = all.iter().filter(|it| is_earlier_in_chain(it, orphan));
+            stays.extend(earlier.map(|it| it.name.as_str()));
+        }
+    }
     let names = all.iter().map(|it| it.name.as_str());
     names.filter(|name| !stays.contains(name)).collect()
 }
@@ -188,6 +200,10 @@ fn window<'a>(all: &'a [Summary], newest: &Summary, keep_millis: u64) -> Names<'
         names.insert(&backup.name);
     }
     names
+}
+
+fn is_earlier_in_chain(one: &Summary, other: &Summary) -> bool {
+    (one.base, &one.database) == (other.base, &other.database) && one.depth < other.depth
 }
 
 fn is_of_same_schedule(one: &Summary, other: &Summary) -> bool {
@@ -230,6 +246,14 @@ mod tests {
             records: 0,
         };
         (1..).zip(kinds.chars()).map(backup).collect()
+    }
+
+    #[test]
+    fn the_beginning_of_a_chain_stays_although_a_manifest_behind_it_cannot_be_read() {
+        let mut all = backups("Fiiii");
+        (0..).zip(&mut all).for_each(|(depth, it)| it.depth = depth);
+        all.remove(2);
+        assert!(expired(&all, &all[3], 1, Names::new()).is_empty());
     }
 
     #[test]

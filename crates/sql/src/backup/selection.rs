@@ -61,21 +61,23 @@ impl Replay {
 
 /// The backup that a request means, and the timestamp in it.
 pub(super) async fn choose(archive: &Archive, request: &RestoreRequest) -> Result<(String, u64)> {
-    let Backups { whole, mut damaged } = match &request.backup {
+    let Backups { whole, damaged } = match &request.backup {
         Some(name) => Backups {
             whole: Vec::from_iter(archive.manifest(name).await?.map(|it| it.summary)),
             ..Backups::default()
         },
         None => archive.backups().await?,
     };
+    let has_cluster = whole.iter().any(|it| it.database.is_none());
     let chosen = choose_among(whole, request);
     let second = |name: &str| name.rsplit_once('-').map(|(second, _)| second.to_owned());
-    // It may be the one that is meant.
-    let may_be_meant = |name: &String| match &chosen {
+    let may_be_meant = |name: &str| match &chosen {
+        // That of a cluster would go before one of a database.
+        Ok(_) if request.object == Object::All && !has_cluster => true,
         Ok((own, _)) => request.as_of_micros.is_none() && second(name) >= second(own),
         Err(_) => true,
     };
-    match damaged.pop_last().filter(|(name, _)| may_be_meant(name)) {
+    match damaged.into_iter().find(|(name, _)| may_be_meant(name)) {
         Some((_, error)) => {
             Err(error.hint("Name another: WITH (backup = '…'). SHOW BACKUPS lists them."))
         }

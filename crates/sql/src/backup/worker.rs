@@ -209,11 +209,10 @@ impl Worker {
         match &self.writing {
             Some(writing) if !failed => {
                 writing.delete_strays(&summary.name).await?;
-                retention::remove_failed(instance, url).await?;
-                match entry.backup().and_then(|backup| backup.request.keep_millis) {
-                    Some(millis) => retention::expire(instance, url, summary, millis).await,
-                    None => Ok(()),
+                if let Some(millis) = entry.backup().and_then(|backup| backup.request.keep_millis) {
+                    retention::expire(instance, url, summary, millis).await?;
                 }
+                retention::remove_failed(instance, url).await
             }
             _ => {
                 let archive = Archive::new(instance.location(url)?, &instance.env);

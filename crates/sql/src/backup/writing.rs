@@ -204,11 +204,14 @@ async fn begin(
     let entries = ledger::entries(shards).await?;
     let chain = (entry.reach.shown(), backup.database);
     let last = ledger::chain_ends(&entries).get(&chain).copied();
-    // A full backup amid incremental ones must not leave a gap in their time.
-    let last = last.and_then(Entry::backup);
-    let last = last.filter(|it| request.incremental || it.request.incremental);
-    let last = last.and_then(|it| it.summary.clone());
     let passphrase = entry.reach.passphrase.as_deref();
+    // A plain backup amid incremental ones leaves no gap in their time, unless it would show their past in the clear.
+    let fills_gap = |last: &Entry| {
+        let is_incremental = last.backup().is_some_and(|it| it.request.incremental);
+        is_incremental && (passphrase.is_some() || !last.is_encrypted)
+    };
+    let last = last.filter(|it| request.incremental || fills_gap(it));
+    let last = last.and_then(|it| it.backup()?.summary.clone());
     let mut why_full = None;
     if let Some(last) = last.filter(|it| it.upto <= upto.0) {
         let is_by_hand = request.incremental && entry.schedule.is_none();
