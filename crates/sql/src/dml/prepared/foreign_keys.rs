@@ -5,11 +5,13 @@ use crate::context::StatementContext;
 use crate::direct::Scalar;
 use crate::direct::access::AccessPath;
 use crate::direct::derived::Definitions;
+use crate::direct::rivals::Wanted;
 use crate::dml::key_types::Link;
 use crate::dml::routing::Routing;
 use crate::functions::comparison::Comparison;
 use crate::query::planner::Planner;
 use crate::table_codec::{Access, TableCodec};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use types::{Datum, Result, SqlType};
@@ -61,6 +63,21 @@ pub struct Incoming {
 }
 
 impl Incoming {
+    /// The path for these parameters. Where several indexes have some of the key's columns, the child's statistics choose.
+    pub async fn path_for(&self, values: &[Datum], ctx: &StatementContext) -> Cow<'_, AccessPath> {
+        if let Some(exact) = self.path.exact_rival(values, ctx) {
+            return Cow::Owned(exact);
+        }
+        if self.path.others.is_empty() || self.key.has_period {
+            return Cow::Borrowed(&self.path);
+        }
+        let mut paths = Box::pin(self.path.cheapest(Wanted::default(), values, ctx))
+            .await
+            .paths;
+        let only = paths.pop().filter(|_| paths.is_empty());
+        only.unwrap_or(Cow::Borrowed(&self.path))
+    }
+
     pub fn link(&self) -> Link<'_> {
         Link {
             key: &self.key,

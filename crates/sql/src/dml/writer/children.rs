@@ -123,8 +123,7 @@ impl Writer<'_> {
         else {
             return Ok(false);
         };
-        let rival = incoming.path.exact_rival(&in_child, self.ctx);
-        let path = rival.as_ref().unwrap_or(&incoming.path);
+        let path = &*incoming.path_for(&in_child, self.ctx).await;
         Ok(!self.lock_match(path, &in_child).await?
             && self.children(incoming, values).await?.is_empty())
     }
@@ -141,12 +140,11 @@ impl Writer<'_> {
         incoming: &Incoming,
         values: &[Datum],
     ) -> Result<Vec<Key>> {
-        let (path, Some(values)) = (&incoming.path, incoming.link().in_child(values)) else {
+        let Some(values) = incoming.link().in_child(values) else {
             return Ok(Vec::new());
         };
         let values = &values[..];
-        let rival = path.exact_rival(values, self.ctx);
-        let path = rival.as_ref().unwrap_or(path);
+        let path = &*incoming.path_for(values, self.ctx).await;
         let newest = match self.view_of_lookups()? {
             // At READ COMMITTED the statement's end has taken a new snapshot.
             None if self.txn.isolation() != Isolation::ReadCommitted => {
