@@ -27,7 +27,7 @@ pub struct Node {
     pub id: usize,
     pub operator: Operator,
     pub estimate: Estimate,
-    /// What DataFusion would take in the place of one loop, if it had to try all rows of the table: see `optimize::pairs`.
+    /// What DataFusion would take in one loop for pairs of rows that this node does not form: see `optimize::pairs`.
     pub pair_work: f64,
     /// The slots that it must provide. While the plan is made, all that it could; then those that are read.
     pub slots: Vec<Slot>,

@@ -41,6 +41,12 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// Whether DataFusion is the way out if it needs much memory: not where that would take many times as long.
+    pub fn may_move(&self) -> bool {
+        const FAR_LONGER: f64 = 10.0;
+        self.batch_work.is_finite() && self.output.pair_work <= FAR_LONGER * self.work
+    }
+
     /// Whether these parameters allow just the indexes that those did which it was made for.
     pub fn fits(&self, params: &[Datum], ctx: &StatementContext) -> bool {
         let mut assumed = self.assumed.iter();
@@ -80,7 +86,7 @@ pub struct Made {
     pub growing: Vec<Scalar>,
     /// See [`Scalar::large_bytes`].
     pub large_bytes: usize,
-    /// See [`Scalar::repeats_large_value`] and [`Node::is_large_collection`](super::plan::Node::is_large_collection).
+    /// See [`Scalar::repeats_large_value`].
     pub repeats_large_value: bool,
     pub calls_routines: bool,
     /// The queries around the one that is being bound, the innermost last.

@@ -47,6 +47,8 @@ pub struct Subquery {
     pub asked: Asked,
     /// It runs only if each of these holds, or does not hold, as the flag says: it stands in a branch.
     pub guards: Vec<(Scalar, bool)>,
+    /// What DataFusion would take for each row that it is held against: see `optimize::pairs`.
+    pub pair_work: f64,
 }
 
 #[derive(Clone)]

@@ -262,6 +262,7 @@ impl Planner<'_> {
         Subquery {
             slot,
             asked: Asked::Draw(call),
+            pair_work: 0.0,
             guards: Vec::new(),
         }
     }
@@ -289,6 +290,7 @@ impl Planner<'_> {
         };
         Ok(Subquery {
             slot: self.slot(sql_type, Origin::Computed),
+            pair_work: self.pair_work_beside(&test, &output),
             asked: Asked::Rows(test, output),
             guards: Vec::new(),
         })

@@ -87,6 +87,7 @@ impl Walk<'_> {
             slot,
             asked: subquery.asked.clone(),
             guards: self.guards.clone(),
+            pair_work: subquery.pair_work,
         });
     }
 

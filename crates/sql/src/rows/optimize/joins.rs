@@ -82,13 +82,18 @@ impl Planner<'_> {
             chain =
                 self.best_chain(&mut search, demand, Some(demand.rows / chain.estimate.rows))?;
         }
-        self.made.repeats_large_value |= chain.links.iter().any(|link| {
-            let is_shared = join.members[link.member].relation.reads.is_empty();
-            is_shared && link.node.is_large_collection()
-        }) && chain.estimate.rows >= 2.0;
-        chain.links.iter().fold(None, |outer, link| {
+        let shared = chain
+            .links
+            .iter()
+            .filter(|it| join.members[it.member].relation.reads.is_empty());
+        let copies: f64 = shared
+            .map(|it| self.pair_work_with(&it.node, join, chain.estimate.rows))
+            .sum();
+        let mut node = chain.links.iter().fold(None, |outer, link| {
             Some(link.after(outer, &join.members[link.member].relation))
-        })
+        })?;
+        node.pair_work += copies;
+        Some(node)
     }
 
     /// Members with one row at most leave the order to the next one, which may need their values to follow an index.

@@ -241,7 +241,11 @@ impl Planner<'_> {
             let all = [&before[..], &Vec::from_iter(own), &conditions[at + 1..]].concat();
             let part = self.best(relation, &all, demand)?;
             work -= part.estimate.total();
-            parts.push(part);
+            // DataFusion tests the whole OR at once.
+            parts.push(Node {
+                pair_work: 0.0,
+                ..part
+            });
             before.push(Arc::new(Value {
                 is_counted: true,
                 ..condition(alternative.clone().not_true())

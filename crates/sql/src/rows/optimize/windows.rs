@@ -82,7 +82,9 @@ impl Planner<'_> {
         });
         let passing = passing.fold(f64::INFINITY, f64::min);
         let rows = demand.rows.min(passing + 1.0);
-        let node = self.windowed(window, whole, input, conditions, Demand { rows, ..demand })?;
+        let mut node =
+            self.windowed(window, whole, input, conditions, Demand { rows, ..demand })?;
+        node.pair_work = self.pair_work_over(window, all, input);
         if ends.is_empty() {
             return Some(node);
         }

@@ -200,7 +200,7 @@ pub fn attempt(
         scans: SmallVec::new(),
         peak_bytes: 0,
         held: Rc::default(),
-        max_bytes: if plan.batch_work.is_finite() && !has_acted {
+        max_bytes: if plan.may_move() && !has_acted {
             MAX_BYTES
         } else {
             usize::MAX

@@ -114,6 +114,7 @@ impl Execution<'_> {
             slot,
             asked,
             guards,
+            ..
         }: &Subquery,
     ) -> Flow {
         for (guard, wanted) in guards {

@@ -36,8 +36,8 @@ struct Position {
     /// The rows that sort like it, and how many such groups there are before them.
     peers: Range<usize>,
     groups: usize,
-    /// An aggregate over the last frame.
-    running: Option<(Range<usize>, Accumulator)>,
+    /// An aggregate over the last frame, and its value.
+    running: Option<(Range<usize>, Accumulator, Datum)>,
 }
 
 impl<'e> Execution<'e> {
@@ -179,8 +179,11 @@ impl<'e> Execution<'e> {
             WindowFunction::First => frame.next().and_then(|row| argument(row, 0)),
             WindowFunction::Last => frame.next_back().and_then(|row| argument(row, 0)),
             WindowFunction::Aggregate(function) => {
+                if let Some((.., value)) = position.running.as_ref().filter(|it| it.0 == frame) {
+                    return Ok(value.clone());
+                }
                 let (done, mut state) = match position.running.take() {
-                    Some((last, state)) if last.start == frame.start => (last.end, state),
+                    Some((last, state, _)) if last.start == frame.start => (last.end, state),
                     _ => (frame.start, function.start()),
                 };
                 self.spend(
@@ -199,7 +202,8 @@ impl<'e> Execution<'e> {
                         &arguments.iter().map(|at| row[*at].clone()).collect::<Row>(),
                     )?;
                 }
-                Some(function.finish(&position.running.insert((frame, state)).1)?)
+                let value = function.finish(&state)?;
+                Some(position.running.insert((frame, state, value)).2.clone())
             }
         };
         Ok(value.unwrap_or(Datum::Null))
