@@ -294,7 +294,10 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
     if let Some(http) = http {
         http.abort();
     }
-    instance.release_sequences().await;
+    tokio::select! {
+        () = instance.release_sequences() => {}
+        () = stop.received() => return Ok(()),
+    }
     store.shutdown().await;
     let _ = end_rpc.send(true);
     if let Some(exporter) = exporter {

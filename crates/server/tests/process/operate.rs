@@ -308,6 +308,6 @@ async fn sequences_go_on_without_a_gap_at_the_next_lease_holder() {
         assert!(next > last);
         gaps += usize::from(next > last + 1);
     }
-    // A node that stalls for a second is not waited for.
+    // A node that stalls is not waited for.
     assert!(gaps < SEQUENCES / 2, "{gaps} gaps");
 }

@@ -14,8 +14,11 @@ use std::time::Duration;
 use txn::kv::Span;
 use types::{Result, Timestamp};
 
-/// How long a statement waits for other nodes to release a reservation, and a node that stops for a majority. It takes one commit.
-const RELEASE_PATIENCE: Duration = Duration::from_secs(1);
+/// How long a statement waits for other nodes to release a reservation, which takes one commit. It may have to wait so long for each
+/// sequence just after a node has fallen silent.
+const RELEASE_PATIENCE: Duration = Duration::from_millis(250);
+/// How long a node that stops waits for a majority to take its reservations back.
+const STOP_PATIENCE: Duration = Duration::from_secs(1);
 
 impl Instance {
     /// For a node that stops, once its sessions have ended: its sequences will go on without a gap. If it fails, the reserved values
@@ -24,7 +27,7 @@ impl Instance {
         let catalog = self.catalog.current();
         let release = pin!(self.sequences.release(|id| exists(&catalog, id)));
         if self.has_peers() {
-            select(release, self.env.clock.sleep(RELEASE_PATIENCE)).await;
+            select(release, self.env.clock.sleep(STOP_PATIENCE)).await;
         } else {
             let _ = release.await;
         }

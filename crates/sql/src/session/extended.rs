@@ -22,6 +22,9 @@ use types::{Datum, Error, Result, SqlState, SqlType};
 /// Prepared statements of one session; guards memory.
 const MAX_STATEMENTS: usize = 10_000;
 
+/// Some drivers choose types by the values, so a long list of them hardly comes twice. Such plans would only push others out of the cache.
+const MAX_SHARED_TYPES: usize = 32;
+
 /// What Execute gives.
 pub struct Execution {
     pub response: Response,
@@ -551,8 +554,8 @@ fn shared_text<'t>(text: Commented<'t>, types: &[u32], is_named: bool) -> Option
     if types.is_empty() {
         return Some(text.bare.into());
     }
-    let is_shared =
-        (text.has_comments || !is_named) && types.iter().all(|oid| *oid < FIRST_USER_OBJECT_ID);
+    let is_shared = (text.has_comments || !is_named && types.len() <= MAX_SHARED_TYPES)
+        && types.iter().all(|oid| *oid < FIRST_USER_OBJECT_ID);
     // No statement has a NUL.
     is_shared.then(|| format!("{}\0{types:?}", text.bare).into())
 }
