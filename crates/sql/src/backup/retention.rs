@@ -90,15 +90,7 @@ async fn removable(
             "there is no backup \"{name}\" in this location"
         )));
     }
-    let mut goes = Names::from([name]);
-    let named = all.iter().find(|it| it.name == name);
-    for backup in &all {
-        if backup.parent.as_deref().is_some_and(|it| goes.contains(it))
-            || named.is_some_and(|named| is_earlier_in_chain(named, backup))
-        {
-            goes.insert(&backup.name);
-        }
-    }
+    let goes = with_dependents(&all, name);
     let needed = |why: &str| {
         let message = format!("cannot drop backup \"{name}\" because {why}");
         Error::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
@@ -128,6 +120,27 @@ async fn removable(
         }
         false => Err(busy(name)),
     }
+}
+
+/// A backup and those that build on it. A chain forks where two backups have run at the same time.
+fn with_dependents<'a>(all: &'a [Summary], name: &'a str) -> Names<'a> {
+    let mut names = Names::from([name]);
+    if let Some(named) = all.iter().find(|it| it.name == name) {
+        let behind_gaps = orphans(all).filter(|it| may_build_on(it, named));
+        names.extend(behind_gaps.map(|it| it.name.as_str()));
+    }
+    for backup in all {
+        if (backup.parent.as_deref()).is_some_and(|it| names.contains(it)) {
+            names.insert(&backup.name);
+        }
+    }
+    names
+}
+
+/// Those whose parent's manifest is damaged or gone. That hides what else they build on.
+fn orphans(all: &[Summary]) -> impl Iterator<Item = &Summary> {
+    let names = Names::from_iter(all.iter().map(|it| it.name.as_str()));
+    (all.iter()).filter(move |it| (it.parent.as_deref()).is_some_and(|it| !names.contains(it)))
 }
 
 /// What running jobs write, build on or restore. `None`: one of them has yet to choose.
@@ -170,12 +183,9 @@ fn expired<'a>(
             name = parent;
         }
     }
-    // A parent whose manifest is damaged hides what it builds on.
-    let lacks_parent =
-        |it: &&Summary| (it.parent.as_deref()).is_some_and(|it| !parents.contains_key(it));
-    for orphan in all.iter().filter(lacks_parent) {
+    for orphan in orphans(all) {
         if stays.contains(orphan.name.as_str()) {
-            let earlier = all.iter().filter(|it| is_earlier_in_chain(it, orphan));
+            let earlier = all.iter().filter(|it| may_build_on(orphan, it));
             stays.extend(earlier.map(|it| it.name.as_str()));
         }
     }
@@ -202,8 +212,10 @@ fn window<'a>(all: &'a [Summary], newest: &Summary, keep_millis: u64) -> Names<'
     names
 }
 
-fn is_earlier_in_chain(one: &Summary, other: &Summary) -> bool {
-    (one.base, &one.database) == (other.base, &other.database) && one.depth < other.depth
+/// Whether `other` is of the same chain, and earlier there than the missing parent.
+fn may_build_on(orphan: &Summary, other: &Summary) -> bool {
+    (orphan.base, &orphan.database) == (other.base, &other.database)
+        && other.depth + 1 < orphan.depth
 }
 
 fn is_of_same_schedule(one: &Summary, other: &Summary) -> bool {
@@ -254,6 +266,23 @@ mod tests {
         (0..).zip(&mut all).for_each(|(depth, it)| it.depth = depth);
         all.remove(2);
         assert!(expired(&all, &all[3], 1, Names::new()).is_empty());
+    }
+
+    #[test]
+    fn a_branch_of_a_chain_goes_alone() {
+        // 2 and 3 both build on 1.
+        let mut all = backups("Fiiii");
+        all[2].parent = Some("1".to_owned());
+        for (depth, backup) in [0, 1, 1, 2, 3].into_iter().zip(&mut all) {
+            backup.depth = depth;
+        }
+        let goes = |all: &[Summary], name| String::from_iter(with_dependents(all, name));
+        assert_eq!(goes(&all, "2"), "2");
+        assert_eq!(goes(&all, "3"), "345");
+        all.remove(2);
+        assert_eq!(goes(&all, "2"), "2");
+        assert_eq!(goes(&all, "3"), "345");
+        assert_eq!(goes(&all, "1"), "1245");
     }
 
     #[test]

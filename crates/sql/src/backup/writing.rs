@@ -261,9 +261,15 @@ async fn begin(
 /// The index of a backup, if all its files and those of all that it builds on are still there.
 async fn parent(archive: &mut Archive, last: &Summary, passphrase: Option<&str>) -> Result<Index> {
     let there = archive.backups().await?.whole;
-    let own = Vec::from_iter(there.iter().filter(|it| it.base == last.base));
-    let depths = BTreeSet::from_iter(own.iter().map(|it| it.depth));
-    if (0..=last.depth).any(|depth| !depths.contains(&depth)) {
+    // By names, for a chain may have forked.
+    let (mut own, mut wanted) = (Vec::new(), Some(&last.name));
+    for backup in there.iter().rev() {
+        if wanted == Some(&backup.name) {
+            own.push(backup);
+            wanted = backup.parent.as_ref();
+        }
+    }
+    if wanted.is_some() {
         return Err(Error::corrupt("a backup of its chain is missing"));
     }
     archive.unlock(last.encryption.as_ref(), passphrase).await?;

@@ -3,7 +3,7 @@
 //! A sequence's state row says from where to go on after a crash. It runs ahead of the values given:
 //! one write reserves [`LOG_AHEAD`] values, which are then served from memory, so a crash skips at most
 //! that many and a rolled back transaction leaves a gap, as in PostgreSQL. A statement of many rows says
-//! how many are to come, and they are reserved as well. A stop, or a change of the node that serves, skips none ([`release`]).
+//! how many are to come, and they are reserved as well. A stop, or a change of the node that serves, skips none (`release`).
 //!
 //! ```text
 //! state row        last given        end of the reservation

@@ -260,3 +260,28 @@ async fn a_chain_keeps_its_time_through_a_plain_backup_and_its_passphrase_throug
     let why = refusal(&client, &format!("BACKUP TO '{to}' WITH (incremental)")).await;
     assert!(why.starts_with("28P01"), "{why}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_backup_builds_on_a_damaged_branch_of_a_chain() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let node = node(folder.path(), "1");
+    let (to, client) = (url(folder.path()), node.connect().await);
+    let incremental = |more: &str| format!("BACKUP TO '{to}' WITH (incremental{more})");
+    ask(&client, &incremental("")).await;
+    ask(&client, FILL).await;
+    // The next one begins while this one runs, so both build on the first.
+    let slow = ask(&client, &incremental(&format!(", detached, {SLOW}"))).await;
+    let of_slow = |what: &str| format!("SELECT {what} FROM phantom.backups WHERE id = {slow}");
+    until(&client, &of_slow("name IS NOT NULL"), "t").await;
+    ask(&client, &incremental("")).await;
+    let newest = "SELECT name FROM phantom.backups ORDER BY as_of DESC LIMIT 1";
+    let branch = ask(&client, newest).await;
+    until(&client, &of_slow("state"), "done").await;
+    ask(&client, &incremental("")).await;
+
+    let branch = folder.path().join("backups").join(branch);
+    std::fs::write(branch.join("manifest.json"), "{").expect("a file");
+    ask(&client, &incremental("")).await;
+    ask(&client, &format!("RESTORE TABLE t AS u FROM '{to}'")).await;
+    assert_eq!(ask(&client, "SELECT count(*) FROM u").await, "2000");
+}
