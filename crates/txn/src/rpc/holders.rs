@@ -130,8 +130,7 @@ impl Holders {
         })
     }
 
-    pub(super) fn roll_call(&mut self, live: Vec<TxnId>) -> Vec<TxnId> {
-        let live: FxHashSet<TxnId> = live.into_iter().collect();
+    pub(super) fn roll_call(&mut self, live: &FxHashSet<TxnId>) -> Vec<TxnId> {
         let mut ended = self.select(|txn, holder| {
             std::mem::replace(&mut holder.is_called, true) && !live.contains(&txn)
         });
@@ -166,8 +165,8 @@ mod tests {
     fn a_prepared_transaction_whose_end_is_not_heard_is_released() {
         let mut holders = committing(1);
         assert!(!holders.end_commit(TXN, false));
-        assert_eq!(holders.roll_call(Vec::new()), []);
-        assert_eq!(holders.roll_call(Vec::new()), [TXN]);
+        assert_eq!(holders.roll_call(&FxHashSet::default()), []);
+        assert_eq!(holders.roll_call(&FxHashSet::default()), [TXN]);
         assert!(holders.0.is_empty());
     }
 
@@ -196,9 +195,9 @@ mod tests {
     fn a_name_that_is_used_again_outlives_the_roll_call_that_it_has_overtaken() {
         let mut holders = Holders::default();
         holders.asks(TXN, 1, []);
-        assert_eq!(holders.roll_call(vec![TXN]), []);
+        assert_eq!(holders.roll_call(&FxHashSet::from_iter([TXN])), []);
         holders.asks(TXN, 3, []);
-        assert_eq!(holders.roll_call(Vec::new()), []);
+        assert_eq!(holders.roll_call(&FxHashSet::default()), []);
     }
 
     #[test]
@@ -206,7 +205,7 @@ mod tests {
         let ways: [fn(&mut Holders) -> bool; 3] = [
             |holders| holders.end(TXN),
             |holders| !holders.expel().is_empty(),
-            |holders| (0..2).any(|_| !holders.roll_call(Vec::new()).is_empty()),
+            |holders| (0..2).any(|_| !holders.roll_call(&FxHashSet::default()).is_empty()),
         ];
         for releases in ways {
             let mut holders = committing(2);

@@ -9,7 +9,8 @@
 //! then ([`Request::RollCall`], one at a time). A transaction that was here at one roll call already, and
 //! is not named in the next, has ended: its gateway had noted it before it asked for its first lock, that was
 //! before the first roll call was answered, and the second list was written after that. A roll call that its gateway has
-//! given up may come late, so the clocks must show that order, or it is refused.
+//! given up may come late, so the clocks must show that order, or it is refused. So may a request for locks, when no more roll calls
+//! will come. It is refused if it was sent before the last one began, and that did not name its transaction.
 //! What is remembered, and for how long: `holders`.
 //!
 //! A gateway that stays out of reach for [`EXPEL_AFTER`] may be dead: the locks of its transactions are released
@@ -29,7 +30,7 @@ use crate::shard_server::{Answer, Failure, LeaseId, ShardServer};
 use bytes::Bytes;
 use futures::future::{AbortHandle, Abortable};
 use parking_lot::{Mutex, RwLock};
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 use sharding::ShardId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -66,6 +67,9 @@ struct Gateway {
     holders: Holders,
     /// When its last roll call was carried out: after all requests of the holders that were here then.
     called_at: Timestamp,
+    /// When that one began, by the gateway's clock, and whom it named.
+    roll_begun: Timestamp,
+    roll: FxHashSet<TxnId>,
     connected: bool,
     /// How often the connection has broken.
     breaks: u64,
@@ -280,8 +284,8 @@ impl Service {
                 mode,
                 patience,
             } => {
-                if !self.remember_keys(from, txn, call, [&key]) {
-                    return expelled();
+                if let Err(failure) = self.remember_keys(from, sent, txn, call, [&key]) {
+                    return MaybeReady::ready(Err(failure));
                 }
                 let policy = patience.policy(self.clock.monotonic_nanos());
                 let answer = shards.lock(shard, from, txn, &key, mode, policy);
@@ -293,8 +297,8 @@ impl Service {
                 txn,
                 keys,
             } => {
-                if !self.remember_keys(from, txn, call, keys.iter()) {
-                    return expelled();
+                if let Err(failure) = self.remember_keys(from, sent, txn, call, keys.iter()) {
+                    return MaybeReady::ready(Err(failure));
                 }
                 respond(
                     shards.lock_fresh(shard, from, txn, &keys),
@@ -312,11 +316,15 @@ impl Service {
                 shard,
                 request,
             } => {
-                let mut heirs = request.heirs.iter();
-                if self.has_expelled(from, request.pool)
-                    || !heirs.all(|(heir, keys)| self.remember_keys(from, *heir, call, keys))
-                {
+                if self.has_expelled(from, request.pool) {
                     return expelled();
+                }
+                // It is never too late: the roll is called as long as the pool has locks to hand on.
+                let sent = Timestamp::MAX;
+                for (heir, keys) in &request.heirs {
+                    if let Err(failure) = self.remember_keys(from, sent, *heir, call, keys) {
+                        return MaybeReady::ready(Err(failure));
+                    }
                 }
                 respond(shards.inherit(shard, request), Response::Timestamp)
             }
@@ -370,8 +378,8 @@ impl Service {
                     .and_then(|(_, key, lock)| lock.map(|_| key));
                 if row.is_some() || !request.tables.is_empty() {
                     let keys = request.tables.iter().map(|(_, key)| key).chain(row);
-                    if !self.remember_keys(from, request.txn, call, keys) {
-                        return expelled();
+                    if let Err(failure) = self.remember_keys(from, sent, request.txn, call, keys) {
+                        return MaybeReady::ready(Err(failure));
                     }
                 } else if let Some(of) = &request.snapshot {
                     shards.asked_by(from, of);
@@ -387,8 +395,8 @@ impl Service {
                 keys,
                 mode,
             } => {
-                if !self.remember_keys(from, txn, call, &keys) {
-                    return expelled();
+                if let Err(failure) = self.remember_keys(from, sent, txn, call, &keys) {
+                    return MaybeReady::ready(Err(failure));
                 }
                 let locking = opening::lock_rows(shards, from, shard, txn, keys, mode);
                 self.wait(from, call, MaybeReady::pending(locking))
@@ -406,7 +414,8 @@ impl Service {
             return Err(Failure::Unreachable(false));
         }
         gateway.called_at = self.node.now();
-        let ended = gateway.holders.roll_call(live);
+        (gateway.roll_begun, gateway.roll) = (begun, live.into_iter().collect());
+        let ended = gateway.holders.roll_call(&gateway.roll);
         drop(gateways);
         for txn in ended {
             self.shards.unlock_all(txn);
@@ -504,18 +513,25 @@ impl Service {
         })
     }
 
-    /// As [`Service::remember`], for request number `call` for the locks of these keys.
+    /// As [`Service::remember`], for request number `call` for the locks of these keys. See the module for one that comes late.
     fn remember_keys<'a>(
         &self,
         from: StoreId,
+        sent: Timestamp,
         txn: TxnId,
         call: u64,
         keys: impl IntoIterator<Item = &'a Key>,
-    ) -> bool {
-        self.holders(from, |holders| {
-            holders.asks(txn, call, keys);
-            !holders.is_expelled(txn)
-        })
+    ) -> Result<(), Failure> {
+        let mut gateways = self.gateways.lock();
+        let gateway = gateways.entry(from).or_default();
+        if sent < gateway.roll_begun && !gateway.roll.contains(&txn) {
+            return Err(Failure::Unreachable(false));
+        }
+        gateway.holders.asks(txn, call, keys);
+        match gateway.holders.is_expelled(txn) {
+            true => Err(locks_released()),
+            false => Ok(()),
+        }
     }
 
     fn has_expelled(&self, from: StoreId, txn: TxnId) -> bool {
@@ -547,12 +563,17 @@ impl Drop for Place {
 }
 
 fn expelled() -> MaybeReady<Outcome> {
+    MaybeReady::ready(Err(locks_released()))
+}
+
+fn locks_released() -> Failure {
     let error = Error::new(
         SqlState::SERIALIZATION_FAILURE,
         "could not serialize access because the node was out of reach, and its locks were released",
     );
-    let error = error.hint("The transaction might succeed if retried.");
-    MaybeReady::ready(Err(error.into()))
+    error
+        .hint("The transaction might succeed if retried.")
+        .into()
 }
 
 fn respond<T: 'static>(answer: Answer<T>, response: fn(T) -> Response) -> MaybeReady<Outcome> {

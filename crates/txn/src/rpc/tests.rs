@@ -208,6 +208,27 @@ fn roll_calls_that_a_lock_has_overtaken_do_not_release_it() {
 }
 
 #[test]
+fn a_request_that_the_last_roll_call_has_overtaken_locks_only_for_a_live_transaction() {
+    for live in [&[][..], &[T1]] {
+        let two = Two::new();
+        let request = wire::Request::Lock {
+            call: 1,
+            shard: ONE,
+            txn: T1,
+            key: Key::from_static(b"k"),
+            mode: LockMode::Update,
+            patience: wire::Patience::Wait { left_nanos: None },
+        };
+        let late = wire::encode_request(two.node.now(), &request);
+        two.wait(two.remote.roll_call(two.node.now(), live))
+            .expect("answered");
+        let service = two.cluster.services.lock()[&THERE].clone();
+        block_on(service.call(Some(HERE), late));
+        assert_eq!(two.cluster.locked(), live.len());
+    }
+}
+
+#[test]
 fn a_gateway_that_stays_out_of_reach_loses_its_locks_and_what_stands_on_them() {
     let two = Two::new();
     let granted = two.wait(two.lock(T1, FOREVER)).expect("free");
