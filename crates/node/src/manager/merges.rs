@@ -104,6 +104,7 @@ impl Manager {
         if rules.missing_splits([]).contains(at) {
             return Err(needed("A table asks for shards of its own."));
         }
+        self.require_answering_stores(at)?;
         let left = router.route_before(at).shard;
         let has_goal = |shard: &ShardDescriptor| {
             rules
@@ -174,7 +175,23 @@ impl Manager {
                 return Err(last);
             }
             self.env.clock.sleep(PAUSE).await;
+            self.require_answering_stores(at)?;
         }
+    }
+
+    /// A merge cannot do without any replica, and keeps the planner from repairing both shards. It would also move a replica of one to
+    /// a lost store of the other.
+    fn require_answering_stores(&self, at: &Bytes) -> Result<()> {
+        let (router, answered) = (self.gateway.router(), self.known.lock());
+        for shard in [router.route_before(at).shard, router.route(at).shard] {
+            let mut stores = shard.replicas.iter().map(|replica| replica.store);
+            let is_silent = |it: &StoreId| *it != self.identity.store && !answered.contains_key(it);
+            if let Some(store) = stores.find(is_silent) {
+                let why = format!("store {store} does not answer");
+                return Err(not_merged(shard.id, &why));
+            }
+        }
+        Ok(())
     }
 
     async fn try_to_merge(&self, at: &Bytes, way: Gathering) -> Asked<ShardDescriptor> {
