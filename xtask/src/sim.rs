@@ -18,6 +18,7 @@ mod worlds;
     cargo xtask sim --world cluster --first 4711 --seeds 1\n  \
     cargo xtask sim --seeds 100000 --minutes 60 --nodes 5\n  \
     cargo xtask sim --world regions --seeds 3000\n  \
+    cargo xtask sim --world races --seeds 3000\n  \
     cargo xtask sim --world sagas --seeds 3000\n  \
     cargo xtask sim --prove --seeds 600")]
 pub struct Args {
@@ -27,7 +28,7 @@ pub struct Args {
     /// The first seed; the others follow it.
     #[arg(long, default_value_t = 1)]
     first: u64,
-    /// Run only this world: one-node or cluster; regions, sagas and clusters (that replicate to each other) run only when they are named.
+    /// Run only this world: one-node or cluster; the others run only when they are named.
     #[arg(long)]
     world: Option<World>,
     /// Nodes of the cluster.
@@ -56,6 +57,8 @@ pub enum World {
     Cluster,
     /// The cluster over three regions, with 3, 6 or 9 nodes by the seed.
     Regions,
+    /// The cluster, whose clients race for ranges of rows and for unique values.
+    Races,
     Sagas,
     Clusters,
     TwoPhase,
@@ -67,6 +70,7 @@ impl World {
             World::OneNode => "one-node",
             World::Cluster => "cluster",
             World::Regions => "regions",
+            World::Races => "races",
             World::Sagas => "sagas",
             World::Clusters => "clusters",
             World::TwoPhase => "two-phase",

@@ -2,7 +2,8 @@
 //!
 //! `cargo run --release -p sim --example seeds [count] [first] [nodes]`; with `prove` instead of a count: which seed is
 //! the first to show each bug that can be put in on purpose; with `show SEED [NODES]`: what the nodes of one seed say
-//! of themselves meanwhile, by true time, as far as `RUST_LOG` asks for it. With `REGIONS` set, the nodes lie in three regions.
+//! of themselves meanwhile, by true time, as far as `RUST_LOG` asks for it. With `REGIONS` set, the nodes lie in three regions;
+//! with `RACES`, clients race for ranges and unique values.
 
 use sim::cluster_world::{Bug, Options, minimise, prove, run};
 use std::collections::BTreeMap;
@@ -30,6 +31,7 @@ fn main() -> ExitCode {
     let options = Options {
         nodes: u32::try_from(next(3)).unwrap_or(3),
         regions: std::env::var_os("REGIONS").is_some(),
+        races: std::env::var_os("RACES").is_some(),
         ..Options::default()
     };
     let (mut failed, mut steps, mut acknowledged) = (0, 0, 0);
@@ -82,6 +84,7 @@ fn show_one(seed: u64, nodes: u64) -> ExitCode {
     let options = Options {
         nodes: u32::try_from(nodes).unwrap_or(3),
         regions: std::env::var_os("REGIONS").is_some(),
+        races: std::env::var_os("RACES").is_some(),
         ..Options::default()
     };
     match run(seed, &options) {

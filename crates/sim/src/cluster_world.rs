@@ -40,6 +40,7 @@ mod load;
 mod minimise;
 pub mod neighbours;
 mod operator;
+mod races;
 mod regions;
 #[cfg(test)]
 mod rounds;
@@ -83,6 +84,8 @@ pub struct Options {
     pub payers: u64,
     /// The nodes lie in three regions, in turn, and tables have homes there.
     pub regions: bool,
+    /// Clients race for ranges of rows and for unique values, beside lists and accounts; the shards of those are split and merged.
+    pub races: bool,
     /// What is wrong with the program on purpose.
     pub bug: Bug,
 }
@@ -102,16 +105,22 @@ pub enum Bug {
     TrustCopies,
     /// Replicas in other regions go on answering for keys that are being written.
     SkipAnnouncements,
+    /// SERIALIZABLE transactions commit although a range that they have read has changed.
+    SkipValidation,
+    /// A unique value is taken without the lock of its entry.
+    SkipEntryLocks,
 }
 
 impl Bug {
     /// Those that are bugs.
-    pub const ALL: [Bug; 5] = [
+    pub const ALL: [Bug; 7] = [
         Bug::SkipSync,
         Bug::SkipOffset,
         Bug::SkipReaders,
         Bug::TrustCopies,
         Bug::SkipAnnouncements,
+        Bug::SkipValidation,
+        Bug::SkipEntryLocks,
     ];
 }
 
@@ -123,6 +132,7 @@ impl Default for Options {
             faults: None,
             payers: 0,
             regions: false,
+            races: false,
             bug: Bug::None,
         }
     }
@@ -218,6 +228,7 @@ pub fn prove(bug: Bug, seeds: Range<u64>, options: &Options) -> Option<Violation
     let options = Options {
         bug,
         regions: options.regions || bug == Bug::SkipAnnouncements,
+        races: options.races || matches!(bug, Bug::SkipValidation | Bug::SkipEntryLocks),
         ..options.clone()
     };
     // A node that meets what cannot be may panic.
@@ -270,6 +281,10 @@ impl World {
         if options.regions {
             regions::cut_between_regions(&mut drawn, options.nodes);
         }
+        if options.races {
+            let (nodes, until) = (options.nodes, options.fault_nanos);
+            races::draw_borders(&mut drawn, &mut dice.fork(), nodes, until);
+        }
         let faults = options.faults.clone().unwrap_or(drawn);
         let hosts: Vec<Host> = (1..=options.nodes)
             .map(|node| Host::new(NodeId(node)))
@@ -298,6 +313,8 @@ impl World {
             next_id: 0,
             dice,
         };
+        world.board.lock().has_races = options.races;
+        world.board.lock().bug = options.bug;
         if options.regions {
             world.board.lock().has_regions = true;
             world.spread_out();
@@ -341,7 +358,9 @@ impl World {
             self.give_homes()?;
             self.faults = faults;
         }
-        for _ in 0..=self.dice.below(6) {
+        // A race takes two.
+        let least = if self.board.lock().has_races { 2 } else { 1 };
+        for _ in 0..least + self.dice.below(6) {
             self.start_client(manners);
         }
         for _ in 0..self.payers {

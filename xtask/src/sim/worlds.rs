@@ -18,8 +18,8 @@ pub fn once(world: World, seed: u64, args: &Args, twice: bool) -> Result<Outcome
     let run = || {
         let run = AssertUnwindSafe(|| match world {
             World::OneNode => one(seed, args),
-            World::Cluster => cluster(seed, args, args.nodes, false),
-            World::Regions => cluster(seed, args, [3, 3, 6, 9][seed as usize % 4], true),
+            World::Cluster | World::Races => cluster(world, seed, args, args.nodes),
+            World::Regions => cluster(world, seed, args, [3, 3, 6, 9][seed as usize % 4]),
             World::Sagas | World::Clusters | World::TwoPhase => {
                 unreachable!("a test binary runs this world")
             }
@@ -47,7 +47,7 @@ fn command(world: World, seed: u64, args: &Args) -> String {
         (World::OneNode, Some(steps)) => command += &format!(" --steps {steps}"),
         (World::OneNode, None)
         | (World::Regions | World::Sagas | World::Clusters | World::TwoPhase, _) => {}
-        (World::Cluster, _) => command += &format!(" --nodes {}", args.nodes),
+        (World::Cluster | World::Races, _) => command += &format!(" --nodes {}", args.nodes),
     }
     // Also where only the second of two runs failed.
     command + " --twice-every 1"
@@ -71,10 +71,11 @@ fn one(seed: u64, args: &Args) -> Result<Outcome, String> {
     })
 }
 
-fn cluster(seed: u64, args: &Args, nodes: u32, regions: bool) -> Result<Outcome, String> {
+fn cluster(world: World, seed: u64, args: &Args, nodes: u32) -> Result<Outcome, String> {
     let options = cluster_world::Options {
         nodes,
-        regions,
+        regions: world == World::Regions,
+        races: world == World::Races,
         ..cluster_world::Options::default()
     };
     let report = cluster_world::run(seed, &options).map_err(|violation| {

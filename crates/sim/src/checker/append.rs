@@ -64,6 +64,12 @@ pub enum Operation {
     Append { list: u64, value: u64 },
 }
 
+impl Operation {
+    pub fn is_append(&self) -> bool {
+        matches!(self, Operation::Append { .. })
+    }
+}
+
 /// Counts `transactions`, those of `unknown` outcome that were `seen`, `reads`, and `appends` in lists that were read.
 pub fn check(history: &[Transaction]) -> Result {
     let lists = Lists::new(history)?;

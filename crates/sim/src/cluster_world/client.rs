@@ -35,6 +35,8 @@ pub(super) struct Board {
     pub(super) guest: Option<Arc<dyn super::guest::Guest>>,
     pub(super) history: History,
     pub(super) has_regions: bool,
+    pub(super) has_races: bool,
+    pub(super) bug: super::Bug,
     /// The accounts are open.
     pub(super) opened: bool,
     /// Members that somebody removes, or has removed.

@@ -233,6 +233,6 @@ fn draw_split(dice: &mut Dice, nodes: u32) -> Fault {
     }
 }
 
-fn some_node(dice: &mut Dice, nodes: u32) -> NodeId {
+pub(super) fn some_node(dice: &mut Dice, nodes: u32) -> NodeId {
     NodeId(1 + dice.below(u64::from(nodes)) as u32)
 }

@@ -22,6 +22,9 @@ pub(super) struct History {
     pub(super) increments: Vec<counter::Increment>,
     pub(super) counter_reads: Vec<counter::Read>,
     pub(super) appends: Vec<append::Transaction>,
+    pub(super) ranges: Vec<append::Transaction>,
+    /// Of unique values.
+    pub(super) holders: Vec<register::Operation>,
     pub(super) sightings: Vec<super::regions::Sighting>,
     pub(super) sightings_checked: u64,
     pub(super) told: Told,
@@ -100,6 +103,8 @@ impl History {
                 counter::check(&self.increments, &self.counter_reads)?,
             ),
             ("appends", append::check(&self.appends)?),
+            ("predicates", append::check(&self.ranges)?),
+            ("unique values", register::check(&self.holders, limits)?),
         ])
     }
 }

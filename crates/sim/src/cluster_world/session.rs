@@ -37,7 +37,7 @@ pub(super) fn some_isolation(dice: &mut Dice) -> Isolation {
 }
 
 impl Session {
-    async fn begin(&mut self, read_only: bool) -> Result<Transaction> {
+    pub(super) async fn begin(&mut self, read_only: bool) -> Result<Transaction> {
         let isolation = some_isolation(&mut self.dice);
         self.begin_at(isolation, read_only).await
     }
@@ -56,7 +56,7 @@ impl Session {
         }
     }
 
-    async fn locked(&mut self, txn: &mut Transaction, key: &str) -> Result<Option<u64>> {
+    pub(super) async fn locked(&mut self, txn: &mut Transaction, key: &str) -> Result<Option<u64>> {
         number(self.lock(txn, key).await?)
     }
 
@@ -246,8 +246,7 @@ impl Session {
         isolation: Isolation,
         mut operations: Vec<Operation>,
     ) -> Result<Vec<Operation>> {
-        let writes = |operation: &Operation| matches!(operation, Operation::Append { .. });
-        let read_only = !operations.iter().any(writes) && self.dice.percent(50);
+        let read_only = !operations.iter().any(Operation::is_append) && self.dice.percent(50);
         let mut txn = self.coordinator.begin(isolation, read_only);
         for operation in &mut operations {
             txn.begin_statement(ReadScope::All).await?;
@@ -336,7 +335,7 @@ fn numbers(value: Option<Bytes>) -> Result<Vec<u64>> {
 }
 
 /// Values may be negative: balances go through here as their bits.
-fn number(value: Option<Bytes>) -> Result<Option<u64>> {
+pub(super) fn number(value: Option<Bytes>) -> Result<Option<u64>> {
     value
         .map(|value| signed(&value).map(|n| n as u64))
         .transpose()

@@ -275,12 +275,12 @@ fn whoever_was_full_catches_up() {
 }
 
 /// Two copies of a shard at once, a plan that was out of date, leaders that left, followers that waited for them or
-/// for more to be committed, what was told to a store while its disk was full, a copy that greeted a new node, and a voter that
-/// left while others counted on it: each was found by one of these.
+/// for more to be committed, what was told to a store while its disk was full, a copy that greeted a new node, a voter that
+/// left while others counted on it, and a merge that held up a repair: each was found by one of these.
 #[test]
 fn seeds_that_once_failed_do_not() {
     for seed in [
-        7129, 2265, 1946, 1389, 1016, 13402, 105, 1468, 903, 29, 899, 911795,
+        7129, 2265, 1946, 1389, 1016, 13402, 105, 1468, 903, 29, 899, 911795, 2905,
     ] {
         if let Err(violation) = run(seed, &Options::default()) {
             panic!("{violation}");
@@ -402,6 +402,35 @@ fn a_shard_that_is_split_while_the_cluster_is_made_gets_all_its_replicas() {
             if let Err(violation) = run(seed, &options) {
                 panic!("{violation}");
             }
+        }
+    }
+}
+
+fn with_races() -> Options {
+    Options {
+        races: true,
+        ..options(3)
+    }
+}
+
+#[test]
+fn ranges_and_unique_values_hold_while_their_shards_change() {
+    let (mut appends, mut splits) = (0, 0);
+    for seed in 0..share_of(8) {
+        let report = run(seed, &with_races()).unwrap_or_else(|it| panic!("{it}"));
+        let checked = BTreeMap::from_iter(report.checked);
+        appends += checked["predicates"].count("appends");
+        splits += report.effects["shards that were split"];
+    }
+    assert!(appends > 0 && splits > share_of(8), "{appends} {splits}");
+}
+
+#[test]
+fn races_without_validation_or_locks_are_found() {
+    for bug in [Bug::SkipValidation, Bug::SkipEntryLocks] {
+        let found = prove(bug, 0..60, &with_races()).expect("two winners of a race");
+        if let Err(violation) = run(found.seed, &with_races()) {
+            panic!("{found}\n{violation}");
         }
     }
 }

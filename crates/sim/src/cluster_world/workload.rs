@@ -1,10 +1,11 @@
 //! Which operations clients run, and how their answers go into the history.
 
 use super::client::Client;
-use super::history::{ACCOUNTS, LISTS, interval};
+use super::history::{ACCOUNTS, Answer, LISTS, interval};
 use super::session::some_isolation;
 use crate::checker::register::{Action, Operation};
 use crate::checker::{Outcome, append, bank, counter, set};
+use txn::kv::Isolation;
 
 /// Registers: few, so that clients meet.
 pub(super) const REGISTERS: u64 = 4;
@@ -13,6 +14,9 @@ impl Client {
     pub(super) async fn operate(&mut self) {
         if self.manners.pays {
             return self.transfer().await;
+        }
+        if self.board.lock().has_races {
+            return self.race().await;
         }
         let has_regions = self.board.lock().has_regions;
         if has_regions && self.dice.percent(60) {
@@ -38,6 +42,9 @@ impl Client {
 
     /// Reads all that clients have written, each until it succeeds.
     pub(super) async fn read_everything(&mut self) {
+        if self.board.lock().has_races {
+            self.read_races().await;
+        }
         let reads = REGISTERS + 4;
         for part in 0..reads {
             loop {
@@ -46,7 +53,7 @@ impl Client {
                     0 => self.read_members().await,
                     1 => self.read_balances().await,
                     2 => self.read_counter().await,
-                    3 => self.read_lists().await,
+                    3 => self.use_lists(Self::reads_of_all_lists()).await,
                     key => self.read_register_of(key - 4).await,
                 }
                 if self.progress() > before {
@@ -70,7 +77,7 @@ impl Client {
         self.went(outcome);
     }
 
-    fn went(&self, outcome: Outcome) {
+    pub(super) fn went(&self, outcome: Outcome) {
         if outcome == Outcome::Acknowledged {
             self.progressed();
         }
@@ -196,7 +203,7 @@ impl Client {
         self.went(outcome);
     }
 
-    async fn transfer(&mut self) {
+    pub(super) async fn transfer(&mut self) {
         if !self.board.lock().opened {
             return self.open_accounts().await;
         }
@@ -221,7 +228,7 @@ impl Client {
         self.went(outcome);
     }
 
-    async fn read_balances(&mut self) {
+    pub(super) async fn read_balances(&mut self) {
         if !self.board.lock().opened {
             return self.open_accounts().await;
         }
@@ -273,7 +280,12 @@ impl Client {
     }
 
     /// Reads some lists and appends to some, in one transaction.
-    async fn append(&mut self) {
+    pub(super) async fn append(&mut self) {
+        let operations = self.draw_list_operations();
+        self.use_lists(operations).await;
+    }
+
+    pub(super) fn draw_list_operations(&mut self) -> Vec<append::Operation> {
         let operations = (0..=self.dice.below(4)).map(|_| {
             let list = self.dice.below(LISTS);
             match self.dice.percent(50) {
@@ -287,39 +299,47 @@ impl Client {
                 },
             }
         });
-        let operations = operations.collect();
-        self.use_lists(operations).await;
+        operations.collect()
     }
 
-    async fn read_lists(&mut self) {
+    pub(super) fn reads_of_all_lists() -> Vec<append::Operation> {
         let read = |list| append::Operation::Read {
             list,
             values: Vec::new(),
         };
-        self.use_lists((0..LISTS).map(read).collect()).await;
+        (0..LISTS).map(read).collect()
     }
 
-    async fn use_lists(&mut self, mut operations: Vec<append::Operation>) {
+    async fn use_lists(&mut self, operations: Vec<append::Operation>) {
         let isolation = some_isolation(&mut self.dice);
         let asked = operations.clone();
         let (begin, answer) = self
             .session(move |mut s| Box::pin(async move { s.append(isolation, asked).await }))
             .await;
-        let now = self.now();
-        let mut board = self.board.lock();
-        let outcome = board.history.outcome(&answer);
+        let transaction = self.list_transaction(begin, isolation, operations, answer);
+        self.board.lock().history.appends.push(transaction);
+    }
+
+    /// Notes the answer, and returns the transaction as its checker wants it.
+    pub(super) fn list_transaction(
+        &self,
+        begin: u64,
+        isolation: Isolation,
+        mut operations: Vec<append::Operation>,
+        answer: Answer<Vec<append::Operation>>,
+    ) -> append::Transaction {
+        let outcome = self.board.lock().history.outcome(&answer);
         match answer {
             Some(Ok(done)) => operations = done,
-            _ => operations.retain(|it| matches!(it, append::Operation::Append { .. })),
+            _ => operations.retain(append::Operation::is_append),
         }
-        board.history.appends.push(append::Transaction {
+        self.went(outcome);
+        append::Transaction {
             client: self.id,
-            interval: interval(begin, now, outcome),
+            interval: interval(begin, self.now(), outcome),
             isolation,
             outcome,
             operations,
-        });
-        drop(board);
-        self.went(outcome);
+        }
     }
 }
