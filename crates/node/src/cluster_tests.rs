@@ -249,7 +249,7 @@ pub(crate) async fn set_at_last(c: &Coordinator, key: &str, value: &str) {
     at_last(|| set(c, key, value.to_owned())).await;
 }
 
-async fn at_last<F: Future<Output = Result<()>>>(write: impl Fn() -> F) {
+pub(crate) async fn at_last<F: Future<Output = Result<()>>>(write: impl Fn() -> F) {
     let began = Instant::now();
     while let Err(error) = write().await {
         assert!(PASSING.contains(&error.state), "{error}");

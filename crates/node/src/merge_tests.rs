@@ -4,7 +4,7 @@
     reason = "tests with real threads; those in virtual time are in `sim`"
 )]
 
-use crate::cluster_tests::{Cluster, DEADLINE, FOREVER, get, options, set, set_at_last};
+use crate::cluster_tests::{Cluster, DEADLINE, FOREVER, at_last, get, options, set, set_at_last};
 use crate::manager::Merge;
 use crate::split_tests::{Load, all, assert_counted, open, shards, split};
 use crate::store::Store;
@@ -12,6 +12,7 @@ use bytes::Bytes;
 use sharding::ShardId;
 use std::time::{Duration, Instant};
 use storage::SimDisk;
+use txn::Coordinator;
 use txn::kv::{Isolation, LockMode, ReadScope, Span};
 use types::{Result, SqlState};
 
@@ -248,6 +249,66 @@ async fn shards_of_a_table_that_is_gone_go_and_others_stay() {
         let found = get(&cluster.nodes[2].coordinator, letter).await;
         assert_eq!(found, Ok(Some("1".to_owned())));
     }
+}
+
+/// Deletes all of these rows in one transaction.
+async fn delete_at_last(c: &Coordinator, keys: &[String]) {
+    at_last(|| async {
+        let mut txn = c.begin(Isolation::ReadCommitted, false);
+        txn.begin_statement(ReadScope::All).await?;
+        for key in keys {
+            txn.lock(key.as_bytes(), LockMode::Update, FOREVER).await?;
+            txn.delete(key.clone())?;
+        }
+        txn.commit().await.map(drop)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn shards_that_one_transaction_has_emptied_are_merged() {
+    // Committed whole, and in parts.
+    for whole_bytes in [1 << 20, 1000] {
+        let mut options = options();
+        options.manager.shard_max_bytes = 40_000;
+        options.manager.size_round = Duration::from_millis(50);
+        options.parts.whole_bytes = whole_bytes;
+        let cluster = Cluster::start_with(3, options).await;
+        cluster.until_settled().await;
+        let (c, store) = (&cluster.nodes[0].coordinator, &cluster.nodes[0].store);
+        let keys = Vec::from_iter(('a'..='z').map(|it| it.to_string().repeat(40)));
+        for key in &keys {
+            set_at_last(c, key, &"x".repeat(5000)).await;
+        }
+        let began = Instant::now();
+        while store.router().map().shards().len() < 4 {
+            assert!(began.elapsed() < DEADLINE, "it is not split");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        delete_at_last(c, &keys).await;
+        cluster.until_all_settled(1).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleted_rows_do_not_keep_the_shard_of_a_table_that_is_gone() {
+    let mut options = options();
+    // So no shards are merged for being small.
+    options.manager.shard_max_bytes = 0;
+    options.manager.size_round = Duration::from_millis(50);
+    let cluster = Cluster::start_with(3, options).await;
+    cluster.until_settled().await;
+    let (c, store) = (&cluster.nodes[0].coordinator, &cluster.nodes[0].store);
+    split(store, "m").await;
+    for key in ["a", "n"] {
+        set_at_last(c, key, "1").await;
+    }
+    delete_at_last(c, &["n".to_owned()]).await;
+    until_rows(store, 2).await;
+    let (start, end) = (Bytes::from("m"), Bytes::from("z"));
+    let released = store.release_span(Span { start, end }).await;
+    released.expect("it is noted");
+    cluster.until_all_settled(1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,7 +1,7 @@
-//! How many bytes a shard's keys and values take, and where it can be cut.
+//! How many bytes a shard's keys and values take, and where it can be cut. Deleted rows and old versions do not count.
 //!
-//! A replica counts what is written to it, less what entries say that they replace; that is cheap, and too much where they
-//! do not say. So what it counts is only a reason to look: [`measure`] goes through the rows, a little at a time, and says how many bytes
+//! A replica counts what each entry adds and frees as it is applied. It does not know where it began after a start, and only about
+//! after a split. So what it counts is only a reason to look: [`measure`] goes through the rows, a little at a time, and says how many bytes
 //! there are and how they lie among the keys. Splits are decided by that alone. The rows of a copy are counted as they arrive.
 //! A large replica keeps those [`Samples`] until it has changed much,
 //! so that the parts of a split know their sizes without being read again.
@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
-use storage::mvcc::span_ranges;
+use storage::mvcc::{SizeChange, row_bytes, span_ranges};
 use storage::{Engine, Keyspace};
 use types::env::{Env, computed};
 
@@ -57,14 +57,33 @@ impl Default for Size {
 }
 
 impl Size {
-    pub fn wrote(&self, bytes: u64) {
-        self.written.fetch_add(bytes as i64, Ordering::Relaxed);
-        self.changed.fetch_add(bytes, Ordering::Relaxed);
+    pub fn change(&self, SizeChange { added, freed }: SizeChange) {
+        let grown = added as i64 - freed as i64;
+        self.written.fetch_add(grown, Ordering::Relaxed);
+        self.changed.fetch_add(added + freed, Ordering::Relaxed);
     }
 
-    pub fn freed(&self, bytes: u64) {
-        self.written.fetch_sub(bytes as i64, Ordering::Relaxed);
-        self.changed.fetch_add(bytes, Ordering::Relaxed);
+    /// The beginning of a measurement, for [`Size::measured_since`].
+    pub fn mark(&self) -> i64 {
+        self.written.load(Ordering::Relaxed)
+    }
+
+    /// If many rows were deleted since the mark, the samples may have them. The size is then a guess.
+    pub fn measured_since(&self, mark: i64, samples: Samples) {
+        let shrunk = u64::try_from(mark - self.mark()).unwrap_or(0);
+        match shrunk > samples.bytes / STALE_ONE_IN && samples.bytes > 0 {
+            true => self.guess(samples.bytes),
+            false => self.measured(samples),
+        }
+    }
+
+    /// The keys of `right` have come to this one.
+    pub fn absorb(&self, right: &Size) {
+        match self.estimate().zip(right.estimate()) {
+            Some((own, theirs)) if self.is_guess() || right.is_guess() => self.guess(own + theirs),
+            Some((own, theirs)) => self.set(own + theirs),
+            None => self.set(UNKNOWN),
+        }
     }
 
     pub fn measured(&self, samples: Samples) {
@@ -132,7 +151,7 @@ pub struct Measured {
 /// Keys with what lies below each, evenly spread over what was seen.
 #[derive(Debug, Default)]
 pub struct Samples {
-    /// Of all keys and values.
+    /// Of all rows that are not deleted.
     pub bytes: u64,
     /// Bytes between two of them, at least.
     apart: u64,
@@ -140,8 +159,11 @@ pub struct Samples {
 }
 
 impl Samples {
-    /// Keys come in ascending order.
+    /// Keys come in ascending order. `bytes`: as [`row_bytes`] says.
     pub fn add(&mut self, key: &[u8], bytes: u64) {
+        if bytes == 0 {
+            return;
+        }
         let last = self.kept.last().map_or(0, |(below, _)| *below);
         // The first key has nothing below it, and is no place to split at.
         if self.bytes > 0 && self.bytes >= last + self.apart {
@@ -205,7 +227,7 @@ pub async fn measure(
             let (mut last, mut count) = (None, 0u32);
             for row in snapshot.scan(Keyspace::Data, left, false).take(STEP_ROWS) {
                 let (key, value) = row?;
-                samples.add(&key, (key.len() + value.len()) as u64);
+                samples.add(&key, row_bytes(&key, &value));
                 last = Some(key);
                 count += 1;
             }
@@ -255,6 +277,21 @@ mod tests {
         samples
     }
 
+    fn change(added: u64, freed: u64) -> SizeChange {
+        SizeChange { added, freed }
+    }
+
+    #[test]
+    fn a_measurement_beside_a_large_deletion_is_a_guess() {
+        for (freed, is_guess) in [(1 << 20, false), (50 << 20, true)] {
+            let size = Size::default();
+            let mark = size.mark();
+            size.change(change(0, freed));
+            size.measured_since(mark, hundred_rows());
+            assert_eq!(size.is_guess(), is_guess);
+        }
+    }
+
     #[test]
     fn one_pass_gives_all_cuts() {
         assert_eq!(hundred_rows().cuts(4).concat(), [25, 50, 75]);
@@ -268,8 +305,7 @@ mod tests {
         sizes[0].split(&[10], &sizes[1]);
         sizes[1].split(&[40], &sizes[2]);
         sizes[2].split(&[42], &sizes[3]);
-        sizes[3].wrote(20 << 20);
-        sizes[3].freed(20 << 20);
+        sizes[3].change(change(20 << 20, 20 << 20));
         sizes[3].split(&[50], &sizes[4]);
         let mib = sizes.each_ref().map(|it| it.estimate().unwrap() >> 20);
         assert_eq!(mib, [10, 30, 2, 29, 29]);
@@ -282,12 +318,12 @@ mod tests {
     #[test]
     fn what_is_written_counts_until_it_is_measured() {
         let size = Size::default();
-        size.wrote(5);
+        size.change(change(5, 0));
         assert_eq!(size.estimate(), None);
         size.set(4);
-        size.wrote(1);
+        size.change(change(1, 0));
         assert_eq!(size.estimate(), Some(5));
-        size.freed(3);
+        size.change(change(0, 3));
         assert_eq!(size.estimate(), Some(2));
     }
 }

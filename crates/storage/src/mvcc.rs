@@ -65,7 +65,7 @@ mod span;
 #[cfg(test)]
 mod tests;
 
-pub use apply::{Applier, apply, apply_sorted, put_first_versions};
+pub use apply::{Applier, SizeChange, apply, apply_sorted, put_first_versions, row_bytes};
 pub use changes::{Change, ChangeReader, Resume};
 pub use codec::MAX_KEY_BYTES;
 pub use cursor::{Cursor, LeafSource};

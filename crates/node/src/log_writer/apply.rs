@@ -13,12 +13,12 @@ use consensus::group::AppliedRecord;
 use consensus::log_store::Applied;
 use shard::read_leases::Granted;
 use shard::replica::{PrepareAnswer, not_merged, not_split};
-use shard::{Clear, Command, Commit, Replaced, provisional, seconds};
+use shard::{Clear, Command, Commit, provisional, seconds};
 use sharding::{ShardDescriptor, ShardId};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use storage::mvcc::{self, Applier};
+use storage::mvcc::{self, Applier, SizeChange};
 use storage::{Engine, Keyspace, WriteBatch};
 use types::Timestamp;
 
@@ -111,6 +111,7 @@ impl LogWriter {
             // Of a damaged replica nothing is applied, but what follows a read lease has to wait as well.
             let lease = effects.position(|(_, effect)| matches!(effect, Effect::ReadLease(_)));
             let mut count = lease.map_or(all, |at| at + 1);
+            let mut size_change = SizeChange::default();
             if member.record.presence != Presence::Damaged {
                 let before = batch.ops.len();
                 match apply_effects(&self.engine, &mut batch, shard, member, writes) {
@@ -120,7 +121,7 @@ impl LogWriter {
                         member.record.presence = Presence::Damaged;
                         damaged.push((shard, what));
                     }
-                    applied => count = applied?,
+                    applied => (count, size_change) = applied?,
                 }
             }
             let position = match member.committed.get(count.wrapping_sub(1)) {
@@ -167,6 +168,7 @@ impl LogWriter {
                 count,
                 record,
                 changed,
+                size_change,
             });
             self.metrics.applied_index.set(position.index as f64);
             self.metrics
@@ -197,8 +199,13 @@ impl LogWriter {
             count,
             record,
             changed,
+            size_change,
         } in written
         {
+            // Before a split divides it.
+            if let Some(member) = self.members.get(&shard) {
+                member.replica.size.change(size_change);
+            }
             // Before the left shards hold less: who is sent on finds the right ones.
             for birth in changed.iter().flat_map(|changed| &changed.births) {
                 self.clock.observe(birth.floor);
@@ -303,6 +310,7 @@ struct Written {
     count: usize,
     record: AppliedRecord,
     changed: Option<Changed>,
+    size_change: SizeChange,
 }
 
 /// Hands the first `count` effects over, which are applied. Returns the commits among them, in timestamp order.
@@ -346,7 +354,6 @@ fn finish(
             }
             Effect::Prepare(prepare, record) => {
                 let bytes = record.len() as u64;
-                member.replica.size.wrote(bytes);
                 member.replica.load.wrote(&prepare.writes, bytes);
                 answers.extend(member.replica.prepare_applied(&prepare, now_nanos));
             }
@@ -392,18 +399,13 @@ fn finish(
     done
 }
 
-/// What a commit adds to the size and the load of its replica.
+/// What a commit adds to the load of its replica.
 fn count_commit(replica: &shard::Replica, commit: &Commit) {
-    let (mut written, mut freed) = (0, 0);
-    for (at, (key, value)) in commit.writes.iter().enumerate() {
-        written += value.as_ref().map_or(0, |value| key.len() + value.len()) as u64;
-        if let Some(Replaced::Version(_, old)) = commit.replaced.get(at) {
-            freed += (key.len() + old.len()) as u64;
-        }
-    }
-    replica.size.wrote(written);
-    replica.size.freed(freed);
-    replica.load.wrote(&commit.writes, written);
+    let rows = commit.writes.iter();
+    let bytes = rows.filter_map(|(key, value)| Some(key.len() + value.as_ref()?.len()));
+    replica
+        .load
+        .wrote(&commit.writes, bytes.sum::<usize>() as u64);
 }
 
 /// The record once the shard is what `descriptor` says.
@@ -419,36 +421,37 @@ fn after(record: &ReplicaRecord, descriptor: &ShardDescriptor) -> ReplicaRecord 
     }
 }
 
-/// What a shard's effects change, into the batch: as many of them as go together, or one that goes apart. Returns how many.
+/// What a shard's effects change, into the batch: as many of them as go together, or one that goes apart. Returns how many,
+/// and what they do to its size.
 fn apply_effects(
     shared_engine: &Arc<dyn Engine>,
     batch: &mut WriteBatch,
     shard: ShardId,
     member: &mut Member,
     batch_writes: usize,
-) -> storage::Result<usize> {
+) -> storage::Result<(usize, SizeChange)> {
     let (engine, effects) = (&**shared_engine, member.committed.make_contiguous());
     let together = effects.iter().position(|(_, effect)| effect.is_apart());
     let together = together.unwrap_or(effects.len());
     let mut states = States::new(engine, &member.replica, &member.record.descriptor);
     if together > 0 || effects.is_empty() {
         let effects = &effects[..together];
-        apply_commands(engine, batch, shard, effects, batch_writes, &mut states)?;
+        let change = apply_commands(engine, batch, shard, effects, batch_writes, &mut states)?;
         states.write(batch);
-        return Ok(together);
+        return Ok((together, change));
     }
+    let mut change = SizeChange::default();
     match &effects[0].1 {
         Effect::Resolve(resolve) => {
             let resolve = resolve.clone();
             super::parts::resolve(shared_engine, batch, member, &resolve)?;
         }
         Effect::Abandon(name) => provisional::abandon(shard, *name, engine, batch)?,
-        Effect::Outcome(outcome, _) => states.end_apart(outcome, batch)?,
+        Effect::Outcome(outcome, _) => change = states.end_apart(outcome, batch)?,
         Effect::Clear(clear) => {
             member.drafts.drop_cleared(clear);
             member.replica.note_cleared(&clear.start, clear.dropped);
-            let freed = remove_span(engine, batch, clear, batch_writes)?;
-            member.replica.size.freed(freed);
+            change.freed = remove_span(engine, batch, clear, batch_writes)?;
         }
         Effect::Hold(hold, record) => {
             provisional::put_state(shard, hold.name, record.clone(), batch);
@@ -464,10 +467,10 @@ fn apply_effects(
         }
         _ => {}
     }
-    Ok(1)
+    Ok((1, change))
 }
 
-/// All versions of all keys of a span, in pieces. Returns the bytes of the newest.
+/// All versions of all keys of a span, in pieces. Returns the size of its rows.
 fn remove_span(
     engine: &dyn Engine,
     batch: &mut WriteBatch,
@@ -480,7 +483,7 @@ fn remove_span(
         for pair in snapshot.scan(keyspace, range, false) {
             let (key, value) = pair?;
             if keyspace == Keyspace::Data {
-                bytes += (key.len() + value.len()) as u64;
+                bytes += mvcc::row_bytes(&key, &value);
             }
             piece.delete(keyspace, key);
             if piece.ops.len() >= batch_writes {
@@ -500,7 +503,8 @@ fn apply_commands<'a>(
     effects: &'a [(Position, Effect)],
     batch_writes: usize,
     states: &mut States<'a>,
-) -> storage::Result<()> {
+) -> storage::Result<SizeChange> {
+    let mut change = SizeChange::default();
     let small = batch_writes.saturating_mul(2);
     let is_large = |(_, effect): &(Position, Effect)| match effect {
         Effect::Write(command) => command.writes.len() > small,
@@ -516,7 +520,7 @@ fn apply_commands<'a>(
                         write_promised(engine, std::mem::take(batch))?;
                         others = 0;
                     }
-                    mvcc::apply_sorted(engine, batch, part, command.commit_ts)?;
+                    change += mvcc::apply_sorted(engine, batch, part, command.commit_ts)?;
                 }
             }
             _ => {
@@ -537,10 +541,11 @@ fn apply_commands<'a>(
                         _ => {}
                     }
                 }
+                change += applier.size_change();
             }
         }
     }
-    Ok(())
+    Ok(change)
 }
 
 fn apply_commit(commit: &Commit, applier: &mut Applier<dyn Engine>) -> storage::Result<()> {

@@ -19,7 +19,7 @@ use crate::member::Effect;
 use crate::replica_record::Presence;
 use bytes::Bytes;
 use futures::channel::oneshot;
-use shard::{Clear, Command, CommitName, Resolve, StagedPart, provisional};
+use shard::{Clear, Command, CommitName, Replica, Resolve, StagedPart, provisional};
 use sharding::ShardId;
 use std::sync::Arc;
 use std::time::Duration;
@@ -243,7 +243,14 @@ impl LogWriter {
             None if !member.drafts.make_room(need) => true,
             None => {
                 let (inbox, at_work) = (&self.registry.inbox, &self.drafts_at_work);
-                let begun = begin(&self.engine, inbox, at_work, resolve, headers);
+                let begun = begin(
+                    &self.engine,
+                    &member.replica,
+                    inbox,
+                    at_work,
+                    resolve,
+                    headers,
+                );
                 member.drafts.begun.push(begun);
                 true
             }
@@ -253,6 +260,7 @@ impl LogWriter {
 
 fn begin(
     engine: &Arc<dyn Engine>,
+    replica: &Arc<Replica>,
     inbox: &Arc<Inbox>,
     at_work: &AtWork,
     resolve: &Resolve,
@@ -264,8 +272,8 @@ fn begin(
         drop((counted, working));
         inbox.request(Request::Drafted);
     };
-    let versions = parts::versions(engine, headers.clone(), resolve.commit_ts);
-    let draft = Arc::clone(engine).draft(versions, Box::new(done));
+    let at = resolve.commit_ts;
+    let draft = parts::draft(engine, replica, headers.clone(), at, Box::new(done));
     Begun {
         headers,
         draft,

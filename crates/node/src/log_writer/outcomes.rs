@@ -4,7 +4,7 @@ use bytes::Bytes;
 use shard::{Command, CommitName, Outcome, Prepare, Replaced, Replica, provisional};
 use sharding::ShardDescriptor;
 use std::collections::BTreeMap;
-use storage::mvcc::{self, Applier};
+use storage::mvcc::{self, Applier, SizeChange};
 use storage::{Engine, WriteBatch};
 use txn::kv::Write;
 use types::Timestamp;
@@ -71,15 +71,17 @@ impl<'a> States<'a> {
         mut self,
         outcome: &'a Outcome,
         batch: &mut WriteBatch,
-    ) -> storage::Result<()> {
+    ) -> storage::Result<SizeChange> {
         let (engine, shard) = (self.engine, self.shard);
+        let mut change = SizeChange::default();
         self.end(outcome, |writes, at| {
             let start = writes.partition_point(|(key, _)| *key < shard.start);
             let own = writes[start..].partition_point(|(key, _)| shard.holds(key));
-            mvcc::apply_sorted(engine, batch, &writes[start..][..own], at)
+            change = mvcc::apply_sorted(engine, batch, &writes[start..][..own], at)?;
+            Ok(())
         })?;
         self.write(batch);
-        Ok(())
+        Ok(change)
     }
 
     /// Has `commit` make versions of what is prepared, or forgets it. Some of those writes may have gone to a shard that was

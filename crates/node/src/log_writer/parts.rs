@@ -3,10 +3,12 @@
 use super::LogWriter;
 use crate::member::{Effect, Member};
 use crate::replica_record::Presence;
-use shard::{Resolve, StagedPart, provisional};
+use parking_lot::Mutex;
+use shard::{Replica, Resolve, StagedPart, provisional};
 use std::ops::Bound::Included;
 use std::sync::Arc;
-use storage::{Engine, Keyspace, SortedBatch, SortedBatches, WriteBatch, mvcc};
+use storage::mvcc::{self, SizeChange};
+use storage::{Draft, Engine, Keyspace, SortedBatch, WriteBatch};
 use types::Timestamp;
 
 /// Writes the versions at once, and leaves the removal of the parts to `batch`: after a crash in between it is done again, which
@@ -23,26 +25,36 @@ pub(super) fn resolve(
         provisional::remove_part(shard, header, batch);
     }
     let write = member.drafts.take(resolve, &headers).unwrap_or_else(|| {
-        let versions = versions(engine, headers, resolve.commit_ts);
-        Arc::clone(engine).draft(versions, Box::new(|| ()))
+        let done = Box::new(|| ());
+        draft(engine, &member.replica, headers, resolve.commit_ts, done)
     });
     write()
 }
 
 /// What the parts add to the history and to the present. They are sorted, so the engine makes tables of them and writes each only once.
-pub(super) fn versions(
+/// The replica's size changes when the draft is written.
+pub(super) fn draft(
     engine: &Arc<dyn Engine>,
+    replica: &Arc<Replica>,
     headers: Vec<StagedPart>,
     commit_ts: Timestamp,
-) -> SortedBatches {
-    let engine = Arc::clone(engine);
-    let of_parts = headers.into_iter();
-    Box::new(of_parts.flat_map(
-        move |header| match versions_of(&*engine, &header, commit_ts) {
-            Ok(batches) => Vec::from(batches.map(Ok)),
-            Err(error) => vec![Err(error)],
-        },
-    ))
+    done: Box<dyn FnOnce() + Send>,
+) -> Draft {
+    let change = Arc::new(Mutex::new(SizeChange::default()));
+    let (read, counted) = (Arc::clone(engine), Arc::clone(&change));
+    let versions =
+        headers.into_iter().flat_map(
+            move |header| match versions_of(&*read, &header, commit_ts) {
+                Ok((batches, change)) => {
+                    *counted.lock() += change;
+                    Vec::from(batches.map(Ok))
+                }
+                Err(error) => vec![Err(error)],
+            },
+        );
+    let write = Arc::clone(engine).draft(Box::new(versions), done);
+    let replica = Arc::clone(replica);
+    Box::new(move || write().map(|()| replica.size.change(*change.lock())))
 }
 
 /// History first: a read of the past looks there as soon as it finds the new version.
@@ -50,18 +62,19 @@ fn versions_of(
     engine: &dyn Engine,
     header: &StagedPart,
     commit_ts: Timestamp,
-) -> storage::Result<[SortedBatch; 2]> {
+) -> storage::Result<([SortedBatch; 2], SizeChange)> {
     let [mut history, mut data] = [Keyspace::History, Keyspace::Data].map(SortedBatch::new);
     let damaged = |error: types::Error| storage::Error::Corrupt(error.to_string());
     let part = provisional::load_part(header, engine)?;
     let span = (Included(part.first.clone()), Included(part.last.clone()));
     let snapshot = engine.snapshot();
     if snapshot.scan(Keyspace::Data, span, false).next().is_none() {
-        mvcc::put_first_versions(&mut data, part.unpack().map_err(damaged)?.iter(), commit_ts);
-        return Ok([history, data]);
+        let writes = part.unpack().map_err(damaged)?;
+        let change = mvcc::put_first_versions(&mut data, writes.iter(), commit_ts);
+        return Ok(([history, data], change));
     }
     let (mut versions, writes) = (WriteBatch::default(), part.writes().map_err(damaged)?);
-    mvcc::apply_sorted(engine, &mut versions, &writes, commit_ts)?;
+    let change = mvcc::apply_sorted(engine, &mut versions, &writes, commit_ts)?;
     for (keyspace, key, value) in versions.ops {
         let value = value.expect("a deletion is a version, too");
         match keyspace {
@@ -69,7 +82,7 @@ fn versions_of(
             _ => data.put(&key, &value),
         }
     }
-    Ok([history, data])
+    Ok(([history, data], change))
 }
 
 impl LogWriter {

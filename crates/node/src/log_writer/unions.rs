@@ -105,12 +105,8 @@ impl LogWriter {
         self.forget_wake(right);
         let neighbour = self.members.remove(&right);
         if let Some(member) = self.members.get_mut(&shard) {
-            let size = &member.replica.size;
-            let theirs = neighbour.as_ref().map(|it| it.replica.size.estimate());
-            if let (Some(own), Some(theirs)) = (size.estimate(), theirs.flatten()) {
-                size.set(own + theirs);
-            }
             if let Some(neighbour) = &neighbour {
+                member.replica.size.absorb(&neighbour.replica.size);
                 member.replica.load.absorb(&neighbour.replica.load);
             }
             // Whoever asks for these keys finds them.

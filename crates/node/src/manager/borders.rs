@@ -6,7 +6,7 @@
 //!
 //! ```text
 //!   released ──► a table asks for it, or no shard begins there: forgotten
-//!            ──► a side of it is empty, or both together are small and quiet: merged (`merges`)
+//!            ──► no row is behind it, or both together are small and quiet: merged (`merges`)
 //! ```
 //! Small is a quarter of the size at which shards are split, and quiet a quarter of the least load for which they are, so that what
 //! was merged is not split again soon. A border that was made for load goes only when it has been quiet for minutes, and then
@@ -20,7 +20,7 @@ use sharding::shard_map::FIRST_SHARD;
 use sharding::{Route, ShardDescriptor, ShardId, TableRules};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use txn::kv::Span;
+use txn::kv::{ReadScope, ScanRequest, Shards, Span};
 use types::{Result, StoreId};
 
 /// Shards are merged that have together at most such a part of what a shard may have.
@@ -42,6 +42,14 @@ struct Seen {
     /// Bytes of each shard, about, as its leader says.
     sizes: BTreeMap<ShardId, u64>,
     loads: Loads,
+}
+
+impl Seen {
+    /// Whether all stores of both shards have answered.
+    fn has_heard_all(&self, left: &ShardDescriptor, right: &ShardDescriptor) -> bool {
+        let mut replicas = left.replicas.iter().chain(&right.replicas);
+        replicas.all(|replica| self.reports.contains_key(&replica.store))
+    }
 }
 
 /// What the manager remembers of borders from look to look, in monotonic nanoseconds.
@@ -141,8 +149,7 @@ impl Manager {
 
     /// Whether both together have too little load to be split again. Not if a store is silent that may have served them.
     fn is_quiet(&self, seen: &Seen, left: &ShardDescriptor, right: &ShardDescriptor) -> bool {
-        let mut replicas = left.replicas.iter().chain(&right.replicas);
-        if !replicas.all(|replica| seen.reports.contains_key(&replica.store)) {
+        if !seen.has_heard_all(left, right) {
             return false;
         }
         // The system's tables have load that no border changes.
@@ -171,7 +178,11 @@ impl Manager {
         right: &Route<'_>,
         seen: &Seen,
     ) -> Option<String> {
-        if border.cause == Cause::Emptied && self.measured(right).await? == 0 {
+        // No merge could be made, and each question might wait for a lease holder.
+        if !seen.has_heard_all(left.shard, right.shard) {
+            return None;
+        }
+        if border.cause == Cause::Emptied && self.is_empty(right.shard).await.ok()? {
             return Some("the table that it was for is gone".to_owned());
         }
         if self
@@ -199,6 +210,30 @@ impl Manager {
             Cause::Load => format!("the load for which they were split is gone, and {size}"),
             Cause::Size | Cause::Emptied => size,
         })
+    }
+
+    /// Whether it has no row. It is asked at every look, of a shard that may have the rows of the next table too.
+    async fn is_empty(&self, shard: &ShardDescriptor) -> Result<bool> {
+        let mut span = Span {
+            start: shard.start.clone(),
+            end: shard.end.clone().unwrap_or(Bytes::from_static(LAST)),
+        };
+        let scope = ReadScope::Spans(std::slice::from_ref(&span));
+        let at = self.gateway.read_timestamp(scope).await?;
+        loop {
+            let request = ScanRequest {
+                span: span.clone(),
+                at,
+                reverse: false,
+                limit: 1,
+                limit_bytes: usize::MAX,
+            };
+            let page = self.gateway.scan(request).await?;
+            match page.resume {
+                Some(start) if page.rows.is_empty() => span.start = start,
+                _ => return Ok(page.rows.is_empty()),
+            }
+        }
     }
 
     /// Asks the leader of a shard to go through its rows.

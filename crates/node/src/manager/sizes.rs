@@ -61,6 +61,7 @@ impl Manager {
         };
         let descriptor = replica.descriptor();
         let (start, end) = (&descriptor.start, descriptor.end.as_deref());
+        let mark = replica.size.mark();
         let found = self.measure(start, end, STEP_PAUSE).await?;
         if replica.descriptor().end != descriptor.end {
             // It was split or merged meanwhile.
@@ -77,7 +78,7 @@ impl Manager {
             // Every statement needs the catalog. Apart from users' rows it is seldom written, so that read leases answer for it.
             cuts.push(Bytes::copy_from_slice(&table_prefix(FIRST_USER_TABLE_ID)));
         }
-        replica.size.measured(found);
+        replica.size.measured_since(mark, found);
         if before != Some(bytes / SIZE_STEP) {
             self.registry.inbox.request(Request::Measured { shard });
         }

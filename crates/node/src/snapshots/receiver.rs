@@ -161,7 +161,9 @@ impl Receiver {
         }
         for (keyspace, key, value) in &rows {
             if *keyspace == Keyspace::Data && is_user_key(key) {
-                arriving.samples.add(key, (key.len() + value.len()) as u64);
+                arriving
+                    .samples
+                    .add(key, storage::mvcc::row_bytes(key, value));
             }
         }
         arriving.pieces += 1;

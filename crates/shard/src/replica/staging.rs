@@ -110,13 +110,7 @@ impl Replica {
     pub fn resolve_applied(&self, resolve: &Resolve) {
         let mut state = self.state.lock();
         let (name, at) = (resolve.name, resolve.commit_ts);
-        let is_left = |staged: &StagedPart| {
-            let is_resolved = resolve.numbers.contains(&staged.number);
-            if is_resolved {
-                self.size.wrote(staged.part.bytes as u64);
-            }
-            !is_resolved
-        };
+        let is_left = |staged: &StagedPart| !resolve.numbers.contains(&staged.number);
         state
             .prepared
             .staged

@@ -1,19 +1,41 @@
 //! Writing versions: the old one to `history` first, then the new one to `data`.
 
 use super::{
-    Version, decode_version, encode_tombstone, encode_value, history_key, history_value, put_value,
-    version_len,
+    Version, decode_version, deleted_at, encode_tombstone, encode_value, history_key,
+    history_value, put_value, version_len,
 };
 use crate::SortedBatch;
 use crate::engine::{Engine, KeyRange, Keyspace, Result, WriteBatch};
 use bytes::Bytes;
 use rustc_hash::FxHashMap;
-use std::ops::Bound;
+use std::ops::{AddAssign, Bound};
 use types::Timestamp;
 use types::key::INDEX_PREFIX_LEN;
 
 /// Up to so many keys are looked up one by one: filters spare a lookup most tables, while a scan seeks in all of them.
 const FEW_WRITES: usize = if cfg!(test) { 2 } else { 32 };
+
+/// What writes do to the size of the rows, in bytes as [`row_bytes`] counts them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SizeChange {
+    pub added: u64,
+    pub freed: u64,
+}
+
+impl AddAssign for SizeChange {
+    fn add_assign(&mut self, other: SizeChange) {
+        self.added += other.added;
+        self.freed += other.freed;
+    }
+}
+
+/// The size of a pair of `data`. A deleted row has none.
+pub fn row_bytes(key: &[u8], raw: &[u8]) -> u64 {
+    match deleted_at(raw) {
+        Some(_) => 0,
+        None => (key.len() + raw.len()) as u64,
+    }
+}
 
 /// Appends to `batch` what makes `writes` the newest versions, all at `commit_ts`.
 ///
@@ -24,8 +46,10 @@ pub fn apply<E: Engine + ?Sized>(
     batch: &mut WriteBatch,
     writes: &[(Bytes, Option<Bytes>)],
     commit_ts: Timestamp,
-) -> Result<()> {
-    Applier::new(engine, batch).write_all(writes, commit_ts)
+) -> Result<SizeChange> {
+    let mut applier = Applier::new(engine, batch);
+    applier.write_all(writes, commit_ts)?;
+    Ok(applier.size_change)
 }
 
 /// Like [`apply`], for many writes in ascending order of their keys, none of which is in `batch` yet.
@@ -38,12 +62,12 @@ pub fn apply_sorted<E: Engine + ?Sized>(
     batch: &mut WriteBatch,
     writes: &[(Bytes, Option<Bytes>)],
     commit_ts: Timestamp,
-) -> Result<()> {
+) -> Result<SizeChange> {
     let mut part = WriteBatch::default();
     if writes.len() <= FEW_WRITES {
-        apply(engine, &mut part, writes, commit_ts)?;
+        let change = apply(engine, &mut part, writes, commit_ts)?;
         batch.ops.append(&mut part.ops);
-        return Ok(());
+        return Ok(change);
     }
     let snapshot = engine.snapshot();
     let mut stored = snapshot.scan(Keyspace::Data, span_of(writes), false);
@@ -53,9 +77,9 @@ pub fn apply_sorted<E: Engine + ?Sized>(
         let writes = writes
             .iter()
             .map(|(key, value)| (&key[..], value.as_deref()));
-        put_first_versions(&mut versions, writes, commit_ts);
+        let change = put_first_versions(&mut versions, writes, commit_ts);
         batch.ops.append(&mut WriteBatch::from(versions).ops);
-        return Ok(());
+        return Ok(change);
     }
     let mut applier = Applier::new(engine, &mut part);
     applier.pending.reserve(writes.len());
@@ -74,8 +98,9 @@ pub fn apply_sorted<E: Engine + ?Sized>(
         let present = raw.map(|raw| decode_version(key, raw)).transpose()?;
         applier.put_over(key, value.as_ref(), commit_ts, None, present);
     }
+    let change = applier.size_change;
     batch.ops.append(&mut part.ops);
-    Ok(())
+    Ok(change)
 }
 
 /// From the first key to the last. There is at least one.
@@ -92,14 +117,17 @@ pub fn put_first_versions<'w>(
     data: &mut SortedBatch,
     writes: impl Iterator<Item = (&'w [u8], Option<&'w [u8]>)>,
     commit_ts: Timestamp,
-) {
+) -> SizeChange {
+    let mut change = SizeChange::default();
     for (key, value) in writes {
         if let Some(value) = value {
+            change.added += (key.len() + version_len(value)) as u64;
             data.put_with(key, version_len(value), |out| {
                 put_value(out, commit_ts, value)
             });
         }
     }
+    change
 }
 
 /// Applies any number of commits into one batch.
@@ -108,6 +136,7 @@ pub struct Applier<'a, E: Engine + ?Sized> {
     batch: &'a mut WriteBatch,
     /// Where in the batch the newest version of a user key stands. Lookups only.
     pending: FxHashMap<Bytes, usize>,
+    size_change: SizeChange,
 }
 
 impl<'a, E: Engine + ?Sized> Applier<'a, E> {
@@ -127,7 +156,13 @@ impl<'a, E: Engine + ?Sized> Applier<'a, E> {
             engine,
             batch,
             pending,
+            size_change: SizeChange::default(),
         }
+    }
+
+    /// Of all writes so far.
+    pub fn size_change(&self) -> SizeChange {
+        self.size_change
     }
 
     /// The batch, to add other things of the same commit such as the applied index.
@@ -209,16 +244,16 @@ impl<'a, E: Engine + ?Sized> Applier<'a, E> {
         pending: Option<usize>,
         present: Option<Version>,
     ) {
-        let Some(present) = present else {
-            if let Some(value) = value {
-                self.put(key, encode_value(commit_ts, value));
-            }
-            return;
-        };
-        if present.timestamp >= commit_ts {
+        if present.as_ref().is_some_and(|it| it.timestamp >= commit_ts) {
             return;
         }
-        let Some(old_value) = present.value else {
+        let bytes = |value: &Bytes| (key.len() + version_len(value)) as u64;
+        self.size_change.added += value.map_or(0, bytes);
+        let Some(Version {
+            timestamp,
+            value: Some(old_value),
+        }) = present
+        else {
             // A tombstone stays where it is until a value takes its place. Its predecessor in
             // history says when it ended, so the tombstone need not be kept.
             if let Some(value) = value {
@@ -230,9 +265,10 @@ impl<'a, E: Engine + ?Sized> Applier<'a, E> {
             }
             return;
         };
+        self.size_change.freed += bytes(&old_value);
         let history = (
             Keyspace::History,
-            history_key(key, present.timestamp),
+            history_key(key, timestamp),
             Some(history_value(commit_ts, value.is_none(), &old_value)),
         );
         match pending {

@@ -189,6 +189,7 @@ proptest! {
         let mut now = 1u64;
         let mut threshold = 0u64;
         let mut last: Vec<(u64, Writes)> = Vec::new();
+        let mut size = SizeChange::default();
         for step in steps {
             match step {
                 Step::Commits(commits) => {
@@ -201,7 +202,7 @@ proptest! {
                             let keys: Vec<Bytes> = writes.iter().map(|(key, _)| Bytes::from(key.clone())).collect();
                             let written = keys.iter().any(|key| newest_version(&disk, key).unwrap().is_some());
                             prop_assert_eq!(none_written(&*disk.snapshot(), &keys).unwrap(), !written);
-                            apply_sorted(&disk, &mut batch, &bytes(&writes), Timestamp(now)).unwrap();
+                            size += apply_sorted(&disk, &mut batch, &bytes(&writes), Timestamp(now)).unwrap();
                         } else if now % 4 == 3 {
                             let mut applier = Applier::new(&disk, &mut batch);
                             for (key, value) in bytes(&writes) {
@@ -209,8 +210,9 @@ proptest! {
                                 let replaced = replaced.as_ref().map(|(ts, value)| (*ts, value));
                                 applier.write_over(&key, value.as_ref(), Timestamp(now), replaced).unwrap();
                             }
+                            size += applier.size_change();
                         } else {
-                            apply(&disk, &mut batch, &bytes(&writes), Timestamp(now)).unwrap();
+                            size += apply(&disk, &mut batch, &bytes(&writes), Timestamp(now)).unwrap();
                         }
                         last.push((now, writes.clone()));
                         for (key, value) in writes {
@@ -223,6 +225,10 @@ proptest! {
                     keys.dedup();
                     prop_assert_eq!(keys.len(), count, "a key stands twice in one batch");
                     disk.write(batch).unwrap();
+                    let snapshot = disk.snapshot();
+                    let pairs = snapshot.scan(Keyspace::Data, (Bound::Unbounded, Bound::Unbounded), false);
+                    let there: u64 = pairs.map(Result::unwrap).map(|(key, raw)| row_bytes(&key, &raw)).sum();
+                    prop_assert_eq!(size.added - size.freed, there);
                 }
                 Step::ReplayLast => {
                     for (ts, writes) in &last {
