@@ -38,7 +38,7 @@ pub struct Position {
     next: Option<Key>,
     /// The row that the last batch left for the next one.
     spared: Option<Key>,
-    /// Batches in a row that have found it: the store does not remove rows for good yet.
+    /// Batches in a row that have found it, or its tombstone from another node's cleaner: the store removes no more than it is asked to.
     plain_batches: u32,
 }
 
@@ -140,10 +140,12 @@ pub async fn delete_dropped(
         }
     }
     let finished = rows.rows.is_empty() && rows.resume.is_none();
-    let is_plain = rows
-        .rows
-        .first()
-        .is_some_and(|(key, ..)| position.spared.as_ref() == Some(key));
+    let is_plain = match &position.spared {
+        Some(row) if position.data_id == data_id => {
+            coordinator.shards().newest_version(row).await?.is_some()
+        }
+        _ => false,
+    };
     let goes_on = rows.resume.is_some() && rows.rows.len() > 1;
     let spared = rows.rows.pop_if(|_| goes_on).map(|(key, ..)| key);
     *position = Position {

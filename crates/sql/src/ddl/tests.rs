@@ -474,6 +474,27 @@ async fn rows_of_dropped_tables_are_deleted_in_batches() {
     assert_eq!(w.keys(store::dropped_spans()).await, 0);
 }
 
+/// This store never removes rows for good, as one of a cluster does not in the first ten minutes.
+#[tokio::test]
+async fn two_cleaners_of_one_large_table_both_slow_down() {
+    let mut w = World::new().await;
+    w.ok("create table t (a int primary key)").await;
+    let rows = Vec::from_iter((0..25_000).map(|it| [Datum::Int4(it)]));
+    w.insert("t", &Vec::from_iter(rows.iter().map(|it| &it[..])))
+        .await;
+    w.ok("drop table t").await;
+    let mut cleaners = [(); 2].map(|()| cleanup::Position::default());
+    let pause = |it: &cleanup::Position| it.pause_after(1, std::time::Duration::ZERO);
+    for _ in 0..11 {
+        for cleaner in &mut cleaners {
+            assert_eq!(pause(cleaner).as_secs(), 0);
+            let deleted = cleanup::delete_dropped(&w.coordinator, cleaner, None).await;
+            assert!(deleted.unwrap() > Some(0));
+        }
+    }
+    assert!(cleaners.iter().all(|it| pause(it).as_secs() > 0));
+}
+
 #[tokio::test]
 async fn indexes_are_built_over_rows() {
     let mut w = World::new().await;
