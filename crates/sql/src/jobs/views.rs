@@ -6,6 +6,7 @@ use crate::context::StatementContext;
 use crate::pg_catalog::VirtualTable;
 use crate::pg_catalog::definitions::RowBuilder;
 use crate::pg_catalog::value::{int4, oid, optional_text, text};
+use crate::statistics::store;
 use types::{Datum, Result, Row, SqlType};
 
 const SCHEMA: &str = "phantom";
@@ -38,18 +39,17 @@ pub fn tables() -> impl Iterator<Item = VirtualTable> {
 
 /// The rows of a virtual table that shows jobs; `None`: it shows something else.
 pub async fn rows_of(table: &VirtualTable, ctx: &StatementContext) -> Option<Result<Vec<Row>>> {
-    let rows: fn(Vec<Job>, &StatementContext) -> Result<Vec<Row>> = match (table.schema, table.name)
-    {
-        (SCHEMA, "jobs") => |jobs, ctx| Ok(jobs.iter().map(|job| shown(job, ctx)).collect()),
-        ("pg_catalog", "pg_stat_progress_create_index") => progress,
-        _ => return None,
-    };
-    let jobs = async {
-        let mut jobs = ctx.effects.session()?.0.standing_jobs().await?;
-        jobs.extend(all(&ctx.view.shards).await?);
-        rows(jobs, ctx)
-    };
-    Some(jobs.await)
+    match (table.schema, table.name) {
+        (SCHEMA, "jobs") => Some(jobs(ctx).await),
+        ("pg_catalog", "pg_stat_progress_create_index") => Some(progress(ctx).await),
+        _ => None,
+    }
+}
+
+async fn jobs(ctx: &StatementContext) -> Result<Vec<Row>> {
+    let mut jobs = ctx.effects.session()?.0.standing_jobs().await?;
+    jobs.extend(all(&ctx.view.shards).await?);
+    Ok(jobs.iter().map(|job| shown(job, ctx)).collect())
 }
 
 fn shown(job: &Job, ctx: &StatementContext) -> Row {
@@ -78,33 +78,48 @@ fn shown(job: &Job, ctx: &StatementContext) -> Row {
     ]
 }
 
-fn progress(jobs: Vec<Job>, ctx: &StatementContext) -> Result<Vec<Row>> {
+async fn progress(ctx: &StatementContext) -> Result<Vec<Row>> {
     let mut out = RowBuilder::new("pg_catalog", "pg_stat_progress_create_index")?;
+    let jobs = all(&ctx.view.shards).await?;
     for job in jobs.iter().filter(|job| job.end.is_none()) {
-        let (table, index, concurrently, phase, read) = match &job.work {
-            Work::Index(build) => (
-                build.table,
-                build.index,
-                build.concurrently,
-                phase(build),
-                &build.rows.read,
-            ),
+        let (table, index, command, phase, read) = match &job.work {
+            Work::Index(build) => {
+                let command = match build.concurrently {
+                    true => "CREATE INDEX CONCURRENTLY",
+                    false => "CREATE INDEX",
+                };
+                (
+                    build.table,
+                    build.index,
+                    command,
+                    phase(build),
+                    &build.rows.read,
+                )
+            }
             Work::Copy(
                 copy @ TableCopy {
                     change: Change::PrimaryKey { index, .. },
                     ..
                 },
-            ) => (copy.table, *index, false, "building index", copy.read()),
+            ) => (
+                copy.table,
+                *index,
+                "CREATE INDEX",
+                "building index",
+                copy.read(),
+            ),
+            // PostgreSQL shows these nowhere.
+            Work::Constraint(check) => {
+                let (command, phase) = ("VALIDATE CONSTRAINT", "scanning table");
+                (check.table, 0, command, phase, &check.read)
+            }
             _ => continue,
         };
         let database = ctx.catalog.database(job.database);
-        let command = match concurrently {
-            true => "CREATE INDEX CONCURRENTLY",
-            false => "CREATE INDEX",
-        };
         let count = |count: u64| Datum::Int8(count as i64);
-        // Guessed from where in the table it is.
-        let all = |done: u64| match read.share() {
+        let analysed = store::analysed(&ctx.view.shards, read.data_id).await?;
+        let share = read.share_of(analysed.map(|it| it.rows as u64));
+        let all = |done: u64| match share {
             0.0 => 0,
             share => (done as f64 / share).round() as u64,
         };

@@ -168,8 +168,16 @@ impl IndexBuild {
 }
 
 impl TableRead {
-    /// How much of the table has been read, from 0 to 1, as far as keys tell.
-    pub fn share(&self) -> f64 {
+    /// How much of the table has been read, from 0 to 1: by the rows of its last analysis, unless it has more.
+    pub fn share_of(&self, analysed_rows: Option<u64>) -> f64 {
+        match analysed_rows.filter(|rows| *rows > self.rows && !self.is_over) {
+            Some(rows) => self.rows as f64 / rows as f64,
+            None => self.share(),
+        }
+    }
+
+    /// The same as far as keys tell, which is little unless they are spread evenly.
+    fn share(&self) -> f64 {
         let (Some(next), Some((first, last))) = (&self.next, &self.ends) else {
             return 0.0;
         };
@@ -323,6 +331,16 @@ mod tests {
         let next = |number| Some(key(number));
         let shares = [None, next(1000), next(1500), next(3000), next(4000)];
         assert_eq!(shares.map(share), [0.0, 0.0, 25.0, 100.0, 100.0]);
+    }
+
+    #[test]
+    fn an_analysis_tells_better_unless_the_table_has_grown() {
+        let read = TableRead {
+            rows: 50,
+            ..TableRead::default()
+        };
+        let shares = [Some(200), Some(10), None].map(|rows| read.share_of(rows));
+        assert_eq!(shares, [0.25, 0.0, 0.0]);
     }
 
     #[test]
