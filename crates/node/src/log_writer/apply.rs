@@ -255,7 +255,6 @@ impl LogWriter {
     /// Leases, who leads, what is to be done when; then the turn's replicas are silent.
     fn finish_turn(&mut self) {
         self.refresh_lease_ends();
-        let now = self.clock.peek();
         for shard in std::mem::take(&mut self.touched) {
             let Some(member) = self.members.get_mut(&shard) else {
                 continue;
@@ -287,13 +286,16 @@ impl LogWriter {
                 member.outline_reported = Some(outline);
                 member.revision = self.revisions.next();
             }
-            if proposed || member.group.has_effects() || member.has_to_apply(now) {
-                // The next turn goes on; the driver asks `is_busy`.
-                self.touched.insert(shard);
-            }
             self.resume_transfer(shard);
             self.hand_over(shard);
             self.plan_wake(shard);
+            // After the plan, and by a time of its own: a read lease that ends in between would be waited for by neither.
+            let now = self.clock.peek();
+            let has_work = |it: &mut Box<Member>| it.group.has_effects() || it.has_to_apply(now);
+            if proposed || self.members.get_mut(&shard).is_some_and(has_work) {
+                // The next turn goes on; the driver asks `is_busy`.
+                self.touched.insert(shard);
+            }
         }
     }
 

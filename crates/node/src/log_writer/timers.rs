@@ -120,7 +120,7 @@ impl LogWriter {
                 || (should_not_lead && member.replica.has_standing_leases())
             {
                 Some((WakeFor::Opportunity, OPPORTUNITY_LOOK))
-            } else if member.group.is_transferring() {
+            } else if member.is_handing_over() {
                 Some((WakeFor::Transfer, TRANSFER_PATIENCE))
             } else if let Some(awaited) = member.awaited(|store| connected.contains(&store)) {
                 Some(match awaited {
@@ -205,7 +205,7 @@ impl LogWriter {
                 }
                 // It fails only for a replica that has no vote.
                 let _ = member.group.campaign();
-            } else if member.group.is_transferring() {
+            } else if member.is_handing_over() {
                 member.group.abort_transfer();
                 if member.record.presence == Presence::Damaged {
                     // It holds no lease, and the next one is asked.

@@ -203,6 +203,14 @@ impl Member {
         proposed
     }
 
+    /// Whether this leader waits for another replica to take over. Raft forgets a transfer to one that loses its vote meanwhile,
+    /// but the lease of this term is gone all the same.
+    pub(crate) fn is_handing_over(&self) -> bool {
+        let is_given_away = |it: &Ground| it.given_away && it.term == self.group.term();
+        self.group.is_transferring()
+            || self.group.is_leader() && self.ground.as_ref().is_some_and(is_given_away)
+    }
+
     /// See [`LeaseId::group`].
     pub(crate) fn elected_in(&self, term: u64) -> ShardId {
         match self.born_led {

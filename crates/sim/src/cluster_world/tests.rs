@@ -425,6 +425,18 @@ fn ranges_and_unique_values_hold_while_their_shards_change() {
     assert!(appends > 0 && splits > share_of(8), "{appends} {splits}");
 }
 
+/// In 156 the replica that was to take a lease over loses its vote. In 667 a read lease ends within the turn of a new leader that waits for it.
+#[test]
+fn leaders_that_once_stayed_without_a_lease_get_one() {
+    let options = Options {
+        races: true,
+        ..Options::default()
+    };
+    for seed in [156, 667] {
+        run(seed, &options).unwrap_or_else(|it| panic!("{it}"));
+    }
+}
+
 #[test]
 fn races_without_validation_or_locks_are_found() {
     for bug in [Bug::SkipValidation, Bug::SkipEntryLocks] {
