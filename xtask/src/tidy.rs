@@ -115,6 +115,9 @@ const MAY_BLOCK: &[&str] = &[
     "crates/sim/src/one_node.rs",
 ];
 
+/// The one such call that waits for no other thread: `run_long` computes in it, while its thread's tasks go on elsewhere (decision 87).
+const ONLY_COMPUTES: (&str, &str) = ("crates/server/src/compute.rs", "block_in_place(work)");
+
 /// Packages that may use everything: they only test.
 const FREE: &[&str] = &["fuzz", "tests"];
 
@@ -249,7 +252,8 @@ fn blocking_calls(root: &Path, files: &[PathBuf]) -> Vec<String> {
         let program = text.split("\n#[cfg(test)]\nmod tests {").next();
         for (number, line) in program.unwrap_or_default().lines().enumerate() {
             let code = line.split("//").next().unwrap_or_default();
-            if BLOCKING.iter().any(|call| code.contains(call)) {
+            let only_computes = name == ONLY_COMPUTES.0 && code.contains(ONLY_COMPUTES.1);
+            if !only_computes && BLOCKING.iter().any(|call| code.contains(call)) {
                 found.push(format!(
                     "{name}:{}: holds a thread that others need",
                     number + 1
