@@ -514,8 +514,11 @@ impl ShardServer for LocalShards {
         self.locks.long_waits()
     }
 
-    fn let_pass(&self, wait: &Waiting) {
-        self.locks.let_pass(wait.ticket);
+    fn let_pass(&self, of: &[TxnId]) -> Answer<Vec<Queue>> {
+        for waiting in self.locks.waits(of).into_iter().flat_map(|it| it.waiting) {
+            self.locks.let_pass(waiting.ticket);
+        }
+        self.waits(of)
     }
 
     fn end_wait(&self, wait: &Waiting, error: Error) {

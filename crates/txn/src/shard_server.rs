@@ -318,6 +318,9 @@ pub trait ShardServer: Send + Sync {
     /// Whom the sessions of these transactions wait for at this store.
     fn waits(&self, of: &[TxnId]) -> Answer<Vec<Queue>>;
 
+    /// The same, after granting them out of turn every lock that no holder keeps from them.
+    fn let_pass(&self, of: &[TxnId]) -> Answer<Vec<Queue>>;
+
     /// Long scans that this node has asked the store for and that are not answered yet, if it is another one and near.
     fn scans_under_way(&self) -> usize {
         0
@@ -332,9 +335,6 @@ pub trait ShardServer: Send + Sync {
     fn long_waits(&self) -> Vec<Queue> {
         Vec::new()
     }
-
-    /// Grants a wait of [`ShardServer::long_waits`] out of turn, unless a holder is in its way.
-    fn let_pass(&self, _wait: &Waiting) {}
 
     /// Ends a wait of [`ShardServer::long_waits`], if it lasts still.
     fn end_wait(&self, _wait: &Waiting, _error: Error) {}

@@ -14,9 +14,10 @@
 //! - Of those who wait for each other one is ended (40P01) at a time, and all nodes choose the same: the one for which most of
 //!   them wait, then the one with the highest name. The store at which it waits does it.
 //! - Who waits in a cycle only for its turn, as a writer behind a definition that waits itself, is let pass by its store, and
-//!   nobody is ended. Only that store can tell it from a wait for a holder. So a cycle with a wait that may be of this kind is broken
-//!   there in either case, by letting it pass or by ending it, and other stores leave it [`SPARED_LOOKS`] more looks.
-//! - A wait that has offered to give way ([`crate::LockTable`]) is ended before any other of its cycle. Its store gets as many looks.
+//!   nobody is ended. Only that store can tell it from a wait for a holder, so it is asked to try before any wait is ended.
+//! - Some waits are ended before the others of their cycle: first one that has offered to give way ([`crate::LockTable`]), then one
+//!   that could not pass; of several, the one with the highest name. Other stores leave its store [`SPARED_LOOKS`] more looks, and
+//!   as many to one that does not answer.
 //! - The answers are of different moments, so a cycle is asked for once more: all its waits must have lasted from before the
 //!   first question's end until after the second one's begin.
 //! - A wait that is over by the next look is asked about by nobody, and has cost nothing.
@@ -25,6 +26,7 @@ use super::asking::Shared;
 use crate::deadlock;
 use crate::kv::{Key, TxnId};
 use crate::lock_table::{Queue, Ticket, Waiting, gives_way};
+use crate::shard_server::{Answer, ShardServer};
 use futures::future::{Either, join_all, select};
 use rustc_hash::{FxHashMap, FxHashSet};
 use std::collections::{BTreeSet, VecDeque};
@@ -80,6 +82,16 @@ impl Wait {
         };
         queues.iter().any(is_same)
     }
+
+    fn may_pass(&self) -> bool {
+        may_pass(&self.key, &self.waiting)
+    }
+
+    /// The highest of a cycle is ended first. `None`: it has no precedence.
+    fn precedence(&self) -> Option<(bool, TxnId)> {
+        let gives_way = gives_way(&self.key, self.waiting.mode);
+        (gives_way || self.may_pass()).then_some((gives_way, self.waiting.txn.session()))
+    }
 }
 
 /// Whether it may be that no holder is in the way: the key is granted in turn, and the lock can be shared.
@@ -87,13 +99,19 @@ fn may_pass(key: &[u8], waiting: &Waiting) -> bool {
     !types::key::is_row_lock(key) && !waiting.mode.conflicts_with(waiting.mode)
 }
 
-/// Whether a cycle is left to another store or a later look, at which one of its waits may pass or give way. Counts this look in `now`.
-pub(super) fn is_spared(cycle: &[Wait], before: &Spared, now: &mut Spared) -> bool {
+/// Whether a cycle is left to another store or a later look, at which another wait than its first may pass or be ended.
+/// `blocked`: the waits that could not pass. Counts this look in `now`.
+pub(super) fn is_spared(
+    cycle: &[Wait],
+    blocked: &[Queue],
+    before: &Spared,
+    now: &mut Spared,
+) -> bool {
     let mut is_spared = false;
-    let elsewhere = cycle.iter().filter(|wait| !wait.is_own);
-    for wait in
-        elsewhere.filter(|it| may_pass(&it.key, &it.waiting) || gives_way(&it.key, it.waiting.mode))
-    {
+    let comes_first = |wait: &&Wait| {
+        wait.precedence() > cycle[0].precedence() || (wait.may_pass() && !wait.lasts_in(blocked))
+    };
+    for wait in cycle.iter().filter(|it| !it.is_own).filter(comes_first) {
         let name = (wait.waiting.txn, wait.waiting.ticket);
         let looks = before.get(&name).map_or(1, |looks| looks + 1);
         now.insert(name, looks);
@@ -263,17 +281,25 @@ impl Shared {
             if unknown.is_empty() {
                 break;
             }
-            graph.add(self.waits_at(&stores, &unknown).await);
+            graph.add(self.waits_at(&stores, |it| it.waits(&unknown)).await);
         }
-        for waiting in graph.passing() {
-            self.local.let_pass(&waiting);
+        let passing: Vec<TxnId> = graph.passing().iter().map(|it| it.txn).collect();
+        if !passing.is_empty() {
+            // Which of them are left shows when their cycles are asked for once more.
+            let _ = self.local.let_pass(&passing).await;
         }
         for cycle in graph.cycles_in_turn() {
-            if is_spared(&cycle, &before, spared) {
+            let passing = cycle.iter().filter(|it| !it.is_own && it.may_pass());
+            let passing: Vec<TxnId> = passing.map(|it| it.waiting.txn).collect();
+            let blocked = match passing.is_empty() {
+                true => Vec::new(),
+                false => self.waits_at(&stores, |it| it.let_pass(&passing)).await,
+            };
+            if is_spared(&cycle, &blocked, &before, spared) {
                 continue;
             }
             let all: Vec<TxnId> = cycle.iter().map(|wait| wait.waiting.txn).collect();
-            let now = self.waits_at(&stores, &all).await;
+            let now = self.waits_at(&stores, |it| it.waits(&all)).await;
             if cycle.iter().all(|wait| wait.lasts_in(&now)) {
                 let waits = cycle.iter().map(|wait| deadlock::Wait {
                     waiting: wait.waiting.txn,
@@ -296,9 +322,13 @@ impl Shared {
         stores.chain([self.store]).collect()
     }
 
-    async fn waits_at(&self, stores: &BTreeSet<StoreId>, of: &[TxnId]) -> Vec<Queue> {
+    async fn waits_at(
+        &self,
+        stores: &BTreeSet<StoreId>,
+        ask: impl Fn(&dyn ShardServer) -> Answer<Vec<Queue>>,
+    ) -> Vec<Queue> {
         let calls = stores.iter().map(|store| {
-            let answer = self.server(*store).waits(of);
+            let answer = ask(&*self.server(*store));
             let timeout = self.env.clock.sleep(PATIENCE);
             async move {
                 match select(answer, timeout).await {

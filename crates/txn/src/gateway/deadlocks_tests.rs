@@ -50,18 +50,25 @@ impl Three {
     }
 
     /// The transaction's gateway is the one of its number.
-    fn lock(&self, txn: TxnId, key: &str) -> Lock {
+    fn lock_in(&self, txn: TxnId, key: &str, mode: LockMode) -> Lock {
         let gateway = &self.gateways[txn.session().0 as usize % 3];
-        gateway.lock(txn, key.as_bytes(), LockMode::Update, FOREVER)
+        gateway.lock(txn, key.as_bytes(), mode, FOREVER)
     }
 
     fn hold(&self, txn: TxnId, key: &str) {
-        let granted = self.cluster.world.run(self.lock(txn, key));
+        let granted = self
+            .cluster
+            .world
+            .run(self.lock_in(txn, key, LockMode::Update));
         assert_eq!(granted, Ok(true));
     }
 
     fn wait(&self, txn: TxnId, key: &str) -> Lock {
-        let mut lock = self.lock(txn, key);
+        self.wait_in(txn, key, LockMode::Update)
+    }
+
+    fn wait_in(&self, txn: TxnId, key: &str, mode: LockMode) -> Lock {
+        let mut lock = self.lock_in(txn, key, mode);
         assert!((&mut lock).now_or_never().is_none(), "{txn} waits");
         lock
     }
@@ -134,6 +141,46 @@ fn a_writer_that_waits_for_the_holder_of_a_table_is_ended_at_the_first_look() {
     );
     three.end(writer);
     assert_eq!(three.cluster.world.run(row), Ok(true));
+}
+
+/// The keys that the writers of two tables with regions lock, at the second and the third store.
+const REGIONAL: [&str; 2] = ["h\0\0\0\0\0\0\0\0\0west", "x\0\0\0\0\0\0\0\0\0east"];
+
+#[test]
+fn one_of_two_writers_that_wait_for_tables_at_two_stores_is_ended_at_the_first_look() {
+    let three = Three::new(true);
+    let [west, east] = REGIONAL;
+    three.hold(t(1), west);
+    three.hold(t(2), east);
+    let mut first = three.wait_in(t(1), east, LockMode::KeyShare);
+    let second = three.wait_in(t(2), west, LockMode::KeyShare);
+    three.look();
+    let ended = second.now_or_never().expect("it waits no longer");
+    assert_eq!(
+        ended.map_err(|it| it.state),
+        Err(SqlState::DEADLOCK_DETECTED)
+    );
+    assert!((&mut first).now_or_never().is_none(), "it may go on soon");
+    three.end(t(2));
+    assert_eq!(three.cluster.world.run(first), Ok(true));
+}
+
+#[test]
+fn a_writer_passes_at_another_store_before_any_is_ended() {
+    let three = Three::new(true);
+    let [west, east] = REGIONAL;
+    let shared = three.lock_in(t(2), east, LockMode::KeyShare);
+    assert_eq!(three.cluster.world.run(shared), Ok(true));
+    three.hold(t(1), west);
+    let _definition = three.wait(t(3), east);
+    let first = three.wait_in(t(1), east, LockMode::KeyShare);
+    // Its store looks first, and would end it: it has the higher name.
+    let mut second = three.wait_in(t(2), west, LockMode::KeyShare);
+    three.look();
+    assert_eq!(first.now_or_never(), Some(Ok(true)));
+    assert!((&mut second).now_or_never().is_none(), "it may go on soon");
+    three.end(t(1));
+    assert_eq!(three.cluster.world.run(second), Ok(true));
 }
 
 #[test]
@@ -291,7 +338,7 @@ fn a_writer_behind_a_definition_passes_if_the_holder_waits_for_it_elsewhere() {
     let (cycles, mut spared) = (graph.cycles(), Spared::default());
     for expected in [true, true, true, true, false] {
         let before = std::mem::take(&mut spared);
-        assert_eq!(is_spared(&cycles[0], &before, &mut spared), expected);
+        assert_eq!(is_spared(&cycles[0], &[], &before, &mut spared), expected);
     }
     let mut graph = Graph::new(tables.tables[0].queues(|_, _| true));
     graph.add(tables.waits(&[t(3)]));
@@ -323,7 +370,8 @@ fn a_definition_gives_way_although_the_writers_have_waited_longer() {
         let mut graph = Graph::new(tables.waits(long));
         graph.add(tables.waits(others));
         let mut cycles = graph.cycles_in_turn().into_iter();
-        let broken = cycles.find(|it| !is_spared(it, &Spared::default(), &mut Spared::default()));
+        let broken =
+            cycles.find(|it| !is_spared(it, &[], &Spared::default(), &mut Spared::default()));
         broken.map(|cycle| cycle[0].waiting.txn)
     };
     assert_eq!(ended(&[second], &[definition, first]), None);

@@ -440,13 +440,11 @@ impl ShardServer for RemoteShards {
     }
 
     fn waits(&self, of: &[TxnId]) -> Answer<Vec<Queue>> {
-        self.ask(
-            &Request::Waits { of: of.to_vec() },
-            |response| match response {
-                Response::Waits(queues) => Some(queues),
-                _ => None,
-            },
-        )
+        self.ask(&Request::Waits { of: of.to_vec() }, queues)
+    }
+
+    fn let_pass(&self, of: &[TxnId]) -> Answer<Vec<Queue>> {
+        self.ask(&Request::LetPass { of: of.to_vec() }, queues)
     }
 
     fn unlock(&self, shard: ShardId, txn: TxnId, keys: &[Key]) {
@@ -585,6 +583,13 @@ impl ShardServer for RemoteShards {
 fn granted(response: Response) -> Option<Granted> {
     match response {
         Response::Granted(granted) => Some(granted),
+        _ => None,
+    }
+}
+
+fn queues(response: Response) -> Option<Vec<Queue>> {
+    match response {
+        Response::Waits(queues) => Some(queues),
         _ => None,
     }
 }

@@ -278,6 +278,22 @@ impl ShardServer for FakeStore {
         })
     }
 
+    fn let_pass(&self, of: &[TxnId]) -> Answer<Vec<Queue>> {
+        let of = of.to_vec();
+        self.answer("let_pass", move |state, me| {
+            let is_asked = |txn| of.iter().any(|asked| asked.is_relative_of(txn));
+            let tables = state.locks.iter_mut();
+            for (_, table) in tables.filter(|((store, ..), _)| *store == me) {
+                let queues = table.queues(|_, txn| is_asked(txn));
+                for waiting in queues.into_iter().flat_map(|it| it.waiting) {
+                    table.let_pass(waiting.ticket);
+                }
+            }
+            state.wake();
+            Ok(state.waits(me, is_asked))
+        })
+    }
+
     fn long_waits(&self) -> Vec<Queue> {
         self.cluster.state.lock().waits(self.me, |_| true)
     }

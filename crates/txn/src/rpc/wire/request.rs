@@ -50,8 +50,9 @@ const UNLOCK: u8 = 0x3c;
 const UNLOCK_ALL: u8 = 0x3d;
 const LEAVE: u8 = 0x3e;
 const LOCK_ROWS: u8 = 0x3f;
-// All are taken, but a notice is never read as a request.
+// All are taken, but a notice is never read as a request, nor the other way round.
 const WEAKEN: u8 = LOCK;
+const LET_PASS: u8 = FORGET;
 
 /// [`WaitPolicy`] with the time that is left in place of an instant of the asker's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -201,6 +202,10 @@ pub enum Request {
     Waits {
         of: Vec<TxnId>,
     },
+    /// A node that does not know it refuses, and is given time to let them pass by itself.
+    LetPass {
+        of: Vec<TxnId>,
+    },
     Open {
         /// As in [`Request::Lock`].
         call: u64,
@@ -250,6 +255,7 @@ impl Request {
             Request::Hold(_) => ("shard.hold", None),
             Request::RollCall { .. } => ("shard.roll_call", None),
             Request::Waits { .. } => ("shard.waits", None),
+            Request::LetPass { .. } => ("shard.let_pass", None),
             Request::Open { request, .. } => ("shard.open", request.point.as_ref().map(|it| it.0)),
         }
     }

@@ -5,8 +5,9 @@ use super::arguments::{
 };
 use super::{
     ADVANCE, ANNOUNCE, CHANGES, COMMIT, COMMIT_STAGED, CONFIRM, DECIDE, FOLLOW, GET, HISTORY, HOLD,
-    INHERIT, INQUIRE, IS_UNCHANGED, IS_UNWRITTEN, LOCK, LOCK_FRESH, LOCK_ROWS, NEAR_TIMESTAMP,
-    NEWEST_VERSION, OPEN, READ_TIMESTAMP, RECALL, ROLL_CALL, Request, SCAN, STAGE, WAITS,
+    INHERIT, INQUIRE, IS_UNCHANGED, IS_UNWRITTEN, LET_PASS, LOCK, LOCK_FRESH, LOCK_ROWS,
+    NEAR_TIMESTAMP, NEWEST_VERSION, OPEN, READ_TIMESTAMP, RECALL, ROLL_CALL, Request, SCAN, STAGE,
+    WAITS,
 };
 use crate::kv::{Key, Staged, TxnId, Value};
 use crate::part::Part;
@@ -63,6 +64,7 @@ fn kind(request: &Request) -> u8 {
         Request::Hold(_) => HOLD,
         Request::RollCall { .. } => ROLL_CALL,
         Request::Waits { .. } => WAITS,
+        Request::LetPass { .. } => LET_PASS,
         Request::Open { .. } => OPEN,
         Request::LockRows { .. } => LOCK_ROWS,
     }
@@ -82,7 +84,9 @@ fn room(request: &Request) -> usize {
         Request::Stage { part, .. } => part.first.len() + part.last.len() + part.body.len(),
         Request::LockFresh { keys: fresh, .. } => keys(fresh),
         Request::LockRows { keys: rows, .. } => keys(rows),
-        Request::RollCall { live: all } | Request::Waits { of: all } => all.len() * 16,
+        Request::RollCall { live: all }
+        | Request::Waits { of: all }
+        | Request::LetPass { of: all } => all.len() * 16,
         Request::Get { key, .. } | Request::Lock { key, .. } => key.len(),
         _ => 0,
     };
@@ -257,7 +261,9 @@ fn put_request(out: &mut Vec<u8>, request: &Request) {
             put_txn(out, request.name);
             put_bytes(out, &request.record);
         }
-        Request::RollCall { live: all } | Request::Waits { of: all } => put_txns(out, all),
+        Request::RollCall { live: all }
+        | Request::Waits { of: all }
+        | Request::LetPass { of: all } => put_txns(out, all),
         Request::Open {
             call,
             request,
@@ -419,6 +425,7 @@ fn read_request(reader: &mut Reader, kind: u8) -> Option<Request> {
             live: txns(reader)?,
         },
         WAITS => Request::Waits { of: txns(reader)? },
+        LET_PASS => Request::LetPass { of: txns(reader)? },
         OPEN => Request::Open {
             call: reader.varint()?,
             request: open(reader)?,
