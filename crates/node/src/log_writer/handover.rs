@@ -57,12 +57,7 @@ impl LogWriter {
         let to = able[member.handovers % able.len()];
         member.handovers += 1;
         member.hand_over_after = now + UNFIT_PAUSE.as_nanos() as u64;
-        // As in every handover: nothing is read or committed here in this term from now on.
-        if let Some(ground) = &mut member.ground {
-            ground.given_away = true;
-        }
-        member.replica.revoke();
-        member.group.transfer_leader(to);
+        member.hand_over_to(to);
         self.touched.insert(shard);
     }
 }

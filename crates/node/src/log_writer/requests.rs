@@ -161,13 +161,7 @@ impl LogWriter {
             return;
         }
         self.touched.insert(shard);
-        // From now on nothing is read or committed here in this term, whatever becomes of it. What is in flight
-        // is finished by the successor.
-        if let Some(ground) = &mut member.ground {
-            ground.given_away = true;
-        }
-        member.replica.revoke();
-        member.group.transfer_leader(ReplicaId(target.id));
+        member.hand_over_to(ReplicaId(target.id));
     }
 
     fn change_members(

@@ -135,7 +135,8 @@ impl Member {
                     term,
                     index: last,
                     granted: false,
-                    given_away: false,
+                    // A handover may begin in the turn of the election.
+                    given_away: self.group.is_transferring(),
                     was_alone: alone,
                     bound: supporters
                         .map(|(store, spell)| (store, Bound { spell, beyond }))
@@ -201,6 +202,16 @@ impl Member {
         }
         self.ground = Some(ground);
         proposed
+    }
+
+    /// Asks another replica to take over. From now on nothing is read or committed here in this term, whatever becomes of it.
+    /// What is in flight is finished by the successor.
+    pub(crate) fn hand_over_to(&mut self, to: ReplicaId) {
+        if let Some(ground) = &mut self.ground {
+            ground.given_away = true;
+        }
+        self.replica.revoke();
+        self.group.transfer_leader(to);
     }
 
     /// Whether this leader waits for another replica to take over. Raft forgets a transfer to one that loses its vote meanwhile,

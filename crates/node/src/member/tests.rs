@@ -276,6 +276,26 @@ fn a_lease_that_was_given_up_stands_only_on_who_is_bound_after_that() {
     assert_eq!(look(&mut one), 1850);
 }
 
+/// The successor may be elected at any moment, whichever stores support this one.
+#[test]
+fn a_leader_that_hands_over_before_it_had_a_lease_gets_none() {
+    for (hands_over, lease_end) in [(false, 1800), (true, 0)] {
+        let [mut one, mut two, _] = three();
+        one.liveness.ask(StoreId(2));
+        let effects = one.liveness.tick(NOW);
+        one.persist(effects);
+        one.hears(2, Kind::Reply, one.liveness.epoch().0, 1900);
+        elect(&mut one, &mut two);
+        if hands_over {
+            one.member.hand_over_to(ReplicaId(3));
+        }
+        let mut ends = LeaseEnds::new(100);
+        ends.refresh(&one.liveness);
+        (one.member).update_lease(&one.liveness, &mut ends, &one.clock);
+        assert_eq!(one.member.replica.lease_end().millis(), lease_end);
+    }
+}
+
 #[test]
 fn the_lease_of_an_only_voter_is_waited_for_when_a_second_one_comes() {
     let mut one = Node::among(1, Membership::of_voters([ReplicaId(1)]));
