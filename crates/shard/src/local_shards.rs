@@ -514,11 +514,14 @@ impl ShardServer for LocalShards {
         self.locks.long_waits()
     }
 
-    fn let_pass(&self, of: &[TxnId]) -> Answer<Vec<Queue>> {
-        for waiting in self.locks.waits(of).into_iter().flat_map(|it| it.waiting) {
+    fn let_pass(&self, waits: &[Waiting]) -> Answer<Vec<Queue>> {
+        let of: Vec<TxnId> = waits.iter().map(|it| it.txn).collect();
+        // A ticket alone may be another store's.
+        let here = self.locks.waits(&of).into_iter().flat_map(|it| it.waiting);
+        for waiting in here.filter(|it| waits.contains(it)) {
             self.locks.let_pass(waiting.ticket);
         }
-        self.waits(of)
+        self.waits(&of)
     }
 
     fn end_wait(&self, wait: &Waiting, error: Error) {

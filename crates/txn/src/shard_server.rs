@@ -318,8 +318,8 @@ pub trait ShardServer: Send + Sync {
     /// Whom the sessions of these transactions wait for at this store.
     fn waits(&self, of: &[TxnId]) -> Answer<Vec<Queue>>;
 
-    /// The same, after granting them out of turn every lock that no holder keeps from them.
-    fn let_pass(&self, of: &[TxnId]) -> Answer<Vec<Queue>>;
+    /// Grants out of turn those of these waits that are at this store, unless a holder is in their way. Answers as [`ShardServer::waits`] does afterwards.
+    fn let_pass(&self, waits: &[Waiting]) -> Answer<Vec<Queue>>;
 
     /// Long scans that this node has asked the store for and that are not answered yet, if it is another one and near.
     fn scans_under_way(&self) -> usize {

@@ -16,7 +16,7 @@
 //! - Who waits in a cycle only for its turn, as a writer behind a definition that waits itself, is let pass by its store, and
 //!   nobody is ended. Only that store can tell it from a wait for a holder, so it is asked to try before any wait is ended.
 //! - Some waits are ended before the others of their cycle: first one that has offered to give way ([`crate::LockTable`]), then one
-//!   that could not pass; of several, the one with the highest name. Other stores leave its store [`SPARED_LOOKS`] more looks, and
+//!   that could not pass; those at different stores in the order above. Other stores leave its store [`SPARED_LOOKS`] more looks, and
 //!   as many to one that does not answer.
 //! - The answers are of different moments, so a cycle is asked for once more: all its waits must have lasted from before the
 //!   first question's end until after the second one's begin.
@@ -68,6 +68,8 @@ pub(super) struct Wait {
     pub(super) waiting: Waiting,
     key: Key,
     blocking: TxnId,
+    /// See [`Graph::waiting_for`].
+    awaited_by: usize,
     /// It is one of this store's long waits.
     is_own: bool,
 }
@@ -88,9 +90,10 @@ impl Wait {
     }
 
     /// The highest of a cycle is ended first. `None`: it has no precedence.
-    fn precedence(&self) -> Option<(bool, TxnId)> {
+    fn precedence(&self) -> Option<(bool, usize, TxnId)> {
         let gives_way = gives_way(&self.key, self.waiting.mode);
-        (gives_way || self.may_pass()).then_some((gives_way, self.waiting.txn.session()))
+        let rank = (gives_way, self.awaited_by, self.waiting.txn.session());
+        (gives_way || self.may_pass()).then_some(rank)
     }
 }
 
@@ -178,6 +181,25 @@ impl Graph {
         reached
     }
 
+    /// The sessions that wait for this one and that it waits for, with itself. Empty if it is in no cycle.
+    fn group(&self, session: TxnId) -> FxHashSet<TxnId> {
+        let ahead = self.follow(session, WAITING);
+        if !ahead.contains_key(&session) {
+            return FxHashSet::default();
+        }
+        let behind = self.follow(session, HOLDING);
+        let group = ahead.into_keys().filter(|other| behind.contains_key(other));
+        group.collect()
+    }
+
+    /// How many of its group wait for a session.
+    fn waiting_for(&self, holder: TxnId, group: &FxHashSet<TxnId>) -> usize {
+        let places = self.places[HOLDING].get(&holder).into_iter().flatten();
+        let waiting = places.flat_map(|at| &self.sessions[*at][WAITING]);
+        let others = waiting.filter(|other| **other != holder && group.contains(*other));
+        others.count()
+    }
+
     /// Whom to end, of each group that waits for each other.
     fn victims(&self) -> Vec<TxnId> {
         let mut sessions: Vec<TxnId> = self.places[WAITING].keys().copied().collect();
@@ -188,20 +210,9 @@ impl Graph {
             if placed.contains(&session) {
                 continue;
             }
-            let ahead = self.follow(session, WAITING);
-            if !ahead.contains_key(&session) {
-                continue;
-            }
-            let behind = self.follow(session, HOLDING);
-            let group = ahead.into_keys().filter(|other| behind.contains_key(other));
-            let group: FxHashSet<TxnId> = group.collect();
-            let waiting_for = |holder: &TxnId| {
-                let places = self.places[HOLDING].get(holder).into_iter().flatten();
-                let waiting = places.flat_map(|at| &self.sessions[*at][WAITING]);
-                let others = waiting.filter(|other| *other != holder && group.contains(*other));
-                others.count()
-            };
-            victims.extend(group.iter().max_by_key(|it| (waiting_for(it), **it)));
+            let group = self.group(session);
+            let rank = |it: &&TxnId| (self.waiting_for(**it, &group), **it);
+            victims.extend(group.iter().max_by_key(rank));
             placed.extend(group);
         }
         victims
@@ -242,6 +253,7 @@ impl Graph {
     /// The shortest way from a session back to itself. `None`: it begins at another store.
     fn cycle(&self, start: TxnId) -> Option<Vec<Wait>> {
         let reached = self.follow(start, WAITING);
+        let group = self.group(start);
         let mut cycle = Vec::new();
         let mut blocking = start;
         loop {
@@ -252,6 +264,7 @@ impl Graph {
                 waiting: *waiting.find(|it| it.txn.session() == session)?,
                 key: queue.key.clone(),
                 blocking,
+                awaited_by: self.waiting_for(session, &group),
                 is_own: at < self.own,
             });
             if session == start {
@@ -283,18 +296,23 @@ impl Shared {
             }
             graph.add(self.waits_at(&stores, |it| it.waits(&unknown)).await);
         }
-        let passing: Vec<TxnId> = graph.passing().iter().map(|it| it.txn).collect();
+        let mut cycles = graph.cycles_in_turn();
+        let passing = graph.passing();
         if !passing.is_empty() {
-            // Which of them are left shows when their cycles are asked for once more.
-            let _ = self.local.let_pass(&passing).await;
+            let blocked = self.local.let_pass(&passing).await.unwrap_or_default();
+            let has_passed = |it: &Wait| it.is_own && it.may_pass() && !it.lasts_in(&blocked);
+            cycles.retain(|cycle| !cycle.iter().any(has_passed));
         }
-        for cycle in graph.cycles_in_turn() {
-            let passing = cycle.iter().filter(|it| !it.is_own && it.may_pass());
-            let passing: Vec<TxnId> = passing.map(|it| it.waiting.txn).collect();
-            let blocked = match passing.is_empty() {
-                true => Vec::new(),
-                false => self.waits_at(&stores, |it| it.let_pass(&passing)).await,
-            };
+        let elsewhere = cycles
+            .iter()
+            .flatten()
+            .filter(|it| !it.is_own && it.may_pass());
+        let passing: Vec<Waiting> = elsewhere.map(|it| it.waiting).collect();
+        let blocked = match passing.is_empty() {
+            true => Vec::new(),
+            false => self.waits_at(&stores, |it| it.let_pass(&passing)).await,
+        };
+        for cycle in cycles {
             if is_spared(&cycle, &blocked, &before, spared) {
                 continue;
             }

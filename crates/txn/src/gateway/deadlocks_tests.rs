@@ -184,6 +184,48 @@ fn a_writer_passes_at_another_store_before_any_is_ended() {
 }
 
 #[test]
+fn no_writer_passes_at_another_store_once_its_cycle_is_broken() {
+    let three = Three::new(true);
+    let [west, east] = REGIONAL;
+    for (txn, key) in [(t(1), west), (t(2), east)] {
+        let shared = three.lock_in(txn, key, LockMode::KeyShare);
+        assert_eq!(three.cluster.world.run(shared), Ok(true));
+    }
+    let _definitions = [three.wait(t(3), west), three.wait(t(4), east)];
+    let first = three.wait_in(t(1), east, LockMode::KeyShare);
+    let second = three.wait_in(t(2), west, LockMode::KeyShare);
+    three.look();
+    assert_eq!(second.now_or_never(), Some(Ok(true)));
+    assert_eq!(first.now_or_never(), None);
+}
+
+#[test]
+fn of_two_writers_the_one_is_ended_that_is_in_both_cycles() {
+    let three = Three::new(true);
+    let [west, east] = REGIONAL;
+    let (holder, both, one) = (t(1), t(2), t(3));
+    three.hold(both, west);
+    three.hold(holder, east);
+    for txn in [both, one] {
+        let shared = three.lock_in(txn, "a", LockMode::Share);
+        assert_eq!(three.cluster.world.run(shared), Ok(true));
+    }
+    // Its store looks before the other writer's, and it has the higher name.
+    let spared = three.wait_in(one, west, LockMode::KeyShare);
+    let ended = three.wait_in(both, east, LockMode::KeyShare);
+    let mut row = three.wait(holder, "a");
+    three.look();
+    let ended = ended.now_or_never().expect("it waits no longer");
+    assert_eq!(
+        ended.map_err(|it| it.state),
+        Err(SqlState::DEADLOCK_DETECTED)
+    );
+    assert!((&mut row).now_or_never().is_none(), "it may go on soon");
+    three.end(both);
+    assert_eq!(three.cluster.world.run(spared), Ok(true));
+}
+
+#[test]
 fn sessions_are_meant_whatever_names_their_locks_have() {
     let three = Three::new(true);
     three.hold(t(1).relative(2), "a");

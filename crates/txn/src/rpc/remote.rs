@@ -10,7 +10,7 @@ use crate::kv::{
     Changes, CommitRequest, Committed, Key, LockMode, ScanPage, ScanRequest, Span, TxnId, Value,
     WaitPolicy,
 };
-use crate::lock_table::Queue;
+use crate::lock_table::{Queue, Waiting};
 use crate::near::{Announcement, Closing, FollowRequest, NearRequest};
 use crate::node_clock::NodeClock;
 use crate::part::Part;
@@ -443,8 +443,9 @@ impl ShardServer for RemoteShards {
         self.ask(&Request::Waits { of: of.to_vec() }, queues)
     }
 
-    fn let_pass(&self, of: &[TxnId]) -> Answer<Vec<Queue>> {
-        self.ask(&Request::LetPass { of: of.to_vec() }, queues)
+    fn let_pass(&self, waits: &[Waiting]) -> Answer<Vec<Queue>> {
+        let waits = waits.to_vec();
+        self.ask(&Request::LetPass { waits }, queues)
     }
 
     fn unlock(&self, shard: ShardId, txn: TxnId, keys: &[Key]) {

@@ -403,7 +403,7 @@ impl Service {
             }
             Request::Hold(request) => respond(shards.hold(request), Response::Holds),
             Request::Waits { of } => respond(shards.waits(&of), Response::Waits),
-            Request::LetPass { of } => respond(shards.let_pass(&of), Response::Waits),
+            Request::LetPass { waits } => respond(shards.let_pass(&waits), Response::Waits),
             Request::RollCall { live } => MaybeReady::ready(self.roll_call(from, sent, live)),
         }
     }

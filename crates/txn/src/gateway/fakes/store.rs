@@ -278,14 +278,15 @@ impl ShardServer for FakeStore {
         })
     }
 
-    fn let_pass(&self, of: &[TxnId]) -> Answer<Vec<Queue>> {
-        let of = of.to_vec();
+    fn let_pass(&self, waits: &[Waiting]) -> Answer<Vec<Queue>> {
+        let waits = waits.to_vec();
         self.answer("let_pass", move |state, me| {
-            let is_asked = |txn| of.iter().any(|asked| asked.is_relative_of(txn));
+            let is_asked = |txn| waits.iter().any(|it| it.txn.is_relative_of(txn));
             let tables = state.locks.iter_mut();
             for (_, table) in tables.filter(|((store, ..), _)| *store == me) {
                 let queues = table.queues(|_, txn| is_asked(txn));
-                for waiting in queues.into_iter().flat_map(|it| it.waiting) {
+                let here = queues.into_iter().flat_map(|it| it.waiting);
+                for waiting in here.filter(|it| waits.contains(it)) {
                     table.let_pass(waiting.ticket);
                 }
             }

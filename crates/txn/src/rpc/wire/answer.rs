@@ -5,7 +5,7 @@ use super::fields::*;
 use super::{history, near};
 use crate::history::HistoryPage;
 use crate::kv::{Changes, Committed, Key, Opened, ScanPage, Value, Version};
-use crate::lock_table::{Queue, Ticket, Waiting};
+use crate::lock_table::Queue;
 use crate::near::Closing;
 use crate::shard_server::{Failure, Fate, Granted, LockedRows, OpenAnswer};
 use bytes::Bytes;
@@ -33,9 +33,8 @@ const CHANGES: u8 = 16;
 
 /// Bytes that a row of a page takes at least: two lengths and a timestamp.
 const LEAST_ROW: usize = 10;
-/// Those of a queue: a length and two counts; and of a waiter: transaction, mode, ticket.
+/// Those of a queue: a length and two counts.
 const LEAST_QUEUE: usize = 3;
-const LEAST_WAITER: usize = 18;
 /// Those of a change: a timestamp and a length.
 const LEAST_CHANGE: usize = 9;
 
@@ -247,25 +246,14 @@ fn response(reader: &mut Reader) -> Option<Response> {
 
 fn put_queue(out: &mut Vec<u8>, queue: &Queue) {
     put_bytes(out, &queue.key);
-    put_varint(out, queue.waiting.len() as u64);
-    for waiting in &queue.waiting {
-        put_txn(out, waiting.txn);
-        put_mode(out, waiting.mode);
-        put_varint(out, waiting.ticket.0);
-    }
+    put_waits(out, &queue.waiting);
     put_txns(out, &queue.holders);
 }
 
 fn queue(reader: &mut Reader) -> Option<Queue> {
     Some(Queue {
         key: reader.bytes()?,
-        waiting: list(reader, LEAST_WAITER, |reader| {
-            Some(Waiting {
-                txn: txn(reader)?,
-                mode: mode(reader)?,
-                ticket: Ticket(reader.varint()?),
-            })
-        })?,
+        waiting: waits(reader)?,
         holders: txns(reader)?,
     })
 }

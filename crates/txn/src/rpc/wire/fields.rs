@@ -1,11 +1,15 @@
 //! The fields that frames are made of. Everything that reads is `None` where the bytes are malformed.
 
 use crate::kv::{Key, LockMode, Span, TxnId};
+use crate::lock_table::{Ticket, Waiting};
 use crate::shard_server::LeaseId;
 use bytes::Bytes;
 use sharding::ShardId;
 use types::Timestamp;
 use types::codec::{Reader, put_bytes, put_varint};
+
+/// Bytes that a wait takes at least: transaction, mode, ticket.
+const LEAST_WAIT: usize = 18;
 
 const MODES: [LockMode; 6] = [
     LockMode::KeyShare,
@@ -43,6 +47,25 @@ pub(super) fn put_txns(out: &mut Vec<u8>, all: &[TxnId]) {
 
 pub(super) fn txns(reader: &mut Reader) -> Option<Vec<TxnId>> {
     list(reader, 16, txn)
+}
+
+pub(super) fn put_waits(out: &mut Vec<u8>, all: &[Waiting]) {
+    put_varint(out, all.len() as u64);
+    for waiting in all {
+        put_txn(out, waiting.txn);
+        put_mode(out, waiting.mode);
+        put_varint(out, waiting.ticket.0);
+    }
+}
+
+pub(super) fn waits(reader: &mut Reader) -> Option<Vec<Waiting>> {
+    list(reader, LEAST_WAIT, |reader| {
+        Some(Waiting {
+            txn: txn(reader)?,
+            mode: mode(reader)?,
+            ticket: Ticket(reader.varint()?),
+        })
+    })
 }
 
 pub(super) fn shard(reader: &mut Reader) -> Option<ShardId> {

@@ -9,6 +9,7 @@ pub use notice::{Notice, decode_notice, encode_notice};
 
 use crate::history::HistoryRequest;
 use crate::kv::{CommitRequest, Key, LockMode, ScanRequest, Span, TxnId, WaitPolicy};
+use crate::lock_table::Waiting;
 use crate::near::{Announcement, FollowRequest, NearRequest};
 use crate::part::Part;
 use crate::shard_server::{ConfirmRequest, InheritRequest, LeaseId, OpenRequest, SentCommit};
@@ -204,7 +205,7 @@ pub enum Request {
     },
     /// A node that does not know it refuses, and is given time to let them pass by itself.
     LetPass {
-        of: Vec<TxnId>,
+        waits: Vec<Waiting>,
     },
     Open {
         /// As in [`Request::Lock`].

@@ -277,7 +277,7 @@ fn request() -> impl Strategy<Value = Request> {
         ),
         vec(txn(), 0..4).prop_map(|live| Request::RollCall { live }),
         vec(txn(), 0..4).prop_map(|of| Request::Waits { of }),
-        vec(txn(), 0..4).prop_map(|of| Request::LetPass { of }),
+        queue().prop_map(|it| Request::LetPass { waits: it.waiting }),
         (any::<u64>(), open(), patience()).prop_map(|(call, request, patience)| Request::Open {
             call,
             request,

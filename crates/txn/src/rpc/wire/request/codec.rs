@@ -84,9 +84,7 @@ fn room(request: &Request) -> usize {
         Request::Stage { part, .. } => part.first.len() + part.last.len() + part.body.len(),
         Request::LockFresh { keys: fresh, .. } => keys(fresh),
         Request::LockRows { keys: rows, .. } => keys(rows),
-        Request::RollCall { live: all }
-        | Request::Waits { of: all }
-        | Request::LetPass { of: all } => all.len() * 16,
+        Request::RollCall { live: all } | Request::Waits { of: all } => all.len() * 16,
         Request::Get { key, .. } | Request::Lock { key, .. } => key.len(),
         _ => 0,
     };
@@ -261,9 +259,8 @@ fn put_request(out: &mut Vec<u8>, request: &Request) {
             put_txn(out, request.name);
             put_bytes(out, &request.record);
         }
-        Request::RollCall { live: all }
-        | Request::Waits { of: all }
-        | Request::LetPass { of: all } => put_txns(out, all),
+        Request::RollCall { live: all } | Request::Waits { of: all } => put_txns(out, all),
+        Request::LetPass { waits } => put_waits(out, waits),
         Request::Open {
             call,
             request,
@@ -425,7 +422,9 @@ fn read_request(reader: &mut Reader, kind: u8) -> Option<Request> {
             live: txns(reader)?,
         },
         WAITS => Request::Waits { of: txns(reader)? },
-        LET_PASS => Request::LetPass { of: txns(reader)? },
+        LET_PASS => Request::LetPass {
+            waits: waits(reader)?,
+        },
         OPEN => Request::Open {
             call: reader.varint()?,
             request: open(reader)?,
