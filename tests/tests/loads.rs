@@ -142,10 +142,9 @@ async fn the_node_of_the_load_analyses_the_rows_and_adds_their_key_without_readi
     // More than a sample has.
     copy(&mut one, 1..=4 * ROWS).await;
     let pairs = (disk.snapshot()).detached_scan(Keyspace::Data, (Unbounded, Unbounded));
-    let found = pairs
-        .flatten()
-        .find(|(_, row)| row.windows(6).any(|it| it == b"n15000"));
-    let (key, _) = found.expect("the row is stored");
+    // The last one: the name "n1500" is followed by its writer's id, which may begin with the byte of a "0".
+    let found = (pairs.flatten()).filter(|(_, row)| row.windows(6).any(|it| it == b"n15000"));
+    let (key, _) = found.last().expect("the row is stored");
     disk.set_faults(|faults| faults.bad = Some((Keyspace::Data, key)));
     one.ok("ANALYZE t").await;
     one.ok("ALTER TABLE t ADD PRIMARY KEY (id)").await;
