@@ -56,10 +56,11 @@ impl Three {
     }
 
     fn hold(&self, txn: TxnId, key: &str) {
-        let granted = self
-            .cluster
-            .world
-            .run(self.lock_in(txn, key, LockMode::Update));
+        self.hold_in(txn, key, LockMode::Update);
+    }
+
+    fn hold_in(&self, txn: TxnId, key: &str, mode: LockMode) {
+        let granted = self.cluster.world.run(self.lock_in(txn, key, mode));
         assert_eq!(granted, Ok(true));
     }
 
@@ -88,6 +89,15 @@ impl Three {
 
 fn t(number: u128) -> TxnId {
     TxnId(number)
+}
+
+#[track_caller]
+fn assert_is_ended(lock: Lock) {
+    let ended = lock.now_or_never().expect("it waits no longer");
+    assert_eq!(
+        ended.map_err(|it| it.state),
+        Err(SqlState::DEADLOCK_DETECTED)
+    );
 }
 
 #[test]
@@ -134,11 +144,7 @@ fn a_writer_that_waits_for_the_holder_of_a_table_is_ended_at_the_first_look() {
     let mut table = lock_table(writer, LockMode::KeyShare);
     assert!((&mut table).now_or_never().is_none());
     three.look();
-    let ended = table.now_or_never().expect("it waits no longer");
-    assert_eq!(
-        ended.map_err(|it| it.state),
-        Err(SqlState::DEADLOCK_DETECTED)
-    );
+    assert_is_ended(table);
     three.end(writer);
     assert_eq!(three.cluster.world.run(row), Ok(true));
 }
@@ -155,11 +161,7 @@ fn one_of_two_writers_that_wait_for_tables_at_two_stores_is_ended_at_the_first_l
     let mut first = three.wait_in(t(1), east, LockMode::KeyShare);
     let second = three.wait_in(t(2), west, LockMode::KeyShare);
     three.look();
-    let ended = second.now_or_never().expect("it waits no longer");
-    assert_eq!(
-        ended.map_err(|it| it.state),
-        Err(SqlState::DEADLOCK_DETECTED)
-    );
+    assert_is_ended(second);
     assert!((&mut first).now_or_never().is_none(), "it may go on soon");
     three.end(t(2));
     assert_eq!(three.cluster.world.run(first), Ok(true));
@@ -169,8 +171,7 @@ fn one_of_two_writers_that_wait_for_tables_at_two_stores_is_ended_at_the_first_l
 fn a_writer_passes_at_another_store_before_any_is_ended() {
     let three = Three::new(true);
     let [west, east] = REGIONAL;
-    let shared = three.lock_in(t(2), east, LockMode::KeyShare);
-    assert_eq!(three.cluster.world.run(shared), Ok(true));
+    three.hold_in(t(2), east, LockMode::KeyShare);
     three.hold(t(1), west);
     let _definition = three.wait(t(3), east);
     let first = three.wait_in(t(1), east, LockMode::KeyShare);
@@ -188,8 +189,7 @@ fn no_writer_passes_at_another_store_once_its_cycle_is_broken() {
     let three = Three::new(true);
     let [west, east] = REGIONAL;
     for (txn, key) in [(t(1), west), (t(2), east)] {
-        let shared = three.lock_in(txn, key, LockMode::KeyShare);
-        assert_eq!(three.cluster.world.run(shared), Ok(true));
+        three.hold_in(txn, key, LockMode::KeyShare);
     }
     let _definitions = [three.wait(t(3), west), three.wait(t(4), east)];
     let first = three.wait_in(t(1), east, LockMode::KeyShare);
@@ -207,19 +207,14 @@ fn of_two_writers_the_one_is_ended_that_is_in_both_cycles() {
     three.hold(both, west);
     three.hold(holder, east);
     for txn in [both, one] {
-        let shared = three.lock_in(txn, "a", LockMode::Share);
-        assert_eq!(three.cluster.world.run(shared), Ok(true));
+        three.hold_in(txn, "a", LockMode::Share);
     }
     // Its store looks before the other writer's, and it has the higher name.
     let spared = three.wait_in(one, west, LockMode::KeyShare);
     let ended = three.wait_in(both, east, LockMode::KeyShare);
     let mut row = three.wait(holder, "a");
     three.look();
-    let ended = ended.now_or_never().expect("it waits no longer");
-    assert_eq!(
-        ended.map_err(|it| it.state),
-        Err(SqlState::DEADLOCK_DETECTED)
-    );
+    assert_is_ended(ended);
     assert!((&mut row).now_or_never().is_none(), "it may go on soon");
     three.end(both);
     assert_eq!(three.cluster.world.run(spared), Ok(true));
