@@ -205,7 +205,7 @@ impl LogWriter {
                 }
                 // It fails only for a replica that has no vote.
                 let _ = member.group.campaign();
-            } else if member.is_handing_over() {
+            } else if member.has_handed_over_in_vain() {
                 member.group.abort_transfer();
                 if member.record.presence == Presence::Damaged {
                     // It holds no lease, and the next one is asked.

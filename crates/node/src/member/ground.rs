@@ -1,6 +1,6 @@
 //! What a leader's lease stands on, and what it allows.
 
-use super::{Effect, Member};
+use super::{Effect, Member, WakeFor};
 use crate::lease_ends::{Basis, LeaseEnds, Voters};
 use crate::replica_record::Presence;
 use bytes::Bytes;
@@ -220,6 +220,11 @@ impl Member {
         let is_given_away = |it: &Ground| it.given_away && it.term == self.group.term();
         self.group.is_transferring()
             || self.group.is_leader() && self.ground.as_ref().is_some_and(is_given_away)
+    }
+
+    /// To be asked at a wake. One that was planned for another reason may come at the very beginning of a handover.
+    pub(crate) fn has_handed_over_in_vain(&self) -> bool {
+        self.wake_for == WakeFor::Transfer && self.is_handing_over()
     }
 
     /// See [`LeaseId::group`].

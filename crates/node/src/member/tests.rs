@@ -297,6 +297,17 @@ fn a_leader_that_hands_over_before_it_had_a_lease_gets_none() {
 }
 
 #[test]
+fn a_handover_is_given_up_only_when_its_own_time_is_over() {
+    let [mut one, mut two, _] = three();
+    elect(&mut one, &mut two);
+    one.member.wake_for = WakeFor::OrdinaryNews;
+    one.member.hand_over_to(ReplicaId(3));
+    assert!(!one.member.has_handed_over_in_vain());
+    one.member.wake_for = WakeFor::Transfer;
+    assert!(one.member.has_handed_over_in_vain());
+}
+
+#[test]
 fn the_lease_of_an_only_voter_is_waited_for_when_a_second_one_comes() {
     let mut one = Node::among(1, Membership::of_voters([ReplicaId(1)]));
     let mut ends = LeaseEnds::new(100);
