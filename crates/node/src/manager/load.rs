@@ -17,6 +17,8 @@ use std::time::Duration;
 const PIECES_OF_A_BUSY_STORE: f64 = 4.0;
 /// Shards with such a part of the mean load of a store are fine enough for any balance that is asked for.
 const FINEST: f64 = 1.0 / 8.0;
+/// Of the least load for which a shard is split for balance: about 17 reads a second for each core.
+const SAMPLED: f64 = 1.0 / 5.0;
 
 /// When shards are split and merged for their load.
 #[derive(Clone, Copy, Debug)]
@@ -55,9 +57,10 @@ impl LoadOptions {
         self.busy_share / 2.0
     }
 
-    /// From this load on a replica keeps a sample of its keys, so that there is one by the time that it has too much.
+    /// From this load on a replica keeps a sample of its keys, so that there is one by the time that it has too much. From here on it
+    /// may also be split between its gateways: a commit waits for a call to a light shard as long as for one to a busy shard.
     pub(super) fn sampled_cores(&self, cores: u32) -> f64 {
-        self.finest_cores(cores, 0.0) / 2.0
+        self.finest_cores(cores, 0.0) * SAMPLED
     }
 
     /// A shard with less load is never split for it. `mean`: the load of a store.

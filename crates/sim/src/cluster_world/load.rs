@@ -211,8 +211,8 @@ fn leases_follow_a_single_gateway_and_are_spread_once_all_nodes_have_clients() {
 #[test]
 fn a_shard_is_split_between_the_rows_of_its_gateways_for_as_long_as_they_use_them() {
     let mut world = World::for_load(3, |it| {
-        // No store is busy enough to have a shard split for balance.
-        it.manager.load.busy_share = 0.01;
+        // The shard has a third of the load from which it would be split for balance.
+        it.manager.load.busy_share = 0.055 / f64::from(it.manager.cores);
         it.manager.load.quiet_for = Duration::from_secs(20);
     });
     world.carry_out(ONE, async |gateway| write(&gateway, 0..ROWS, 8).await);
