@@ -32,8 +32,6 @@ use etcd::EtcdTrio;
 use postgres::PostgresTrio;
 use tpcc::Seating;
 
-/// TPC-C runs so long on each side before it is measured: caches fill, and leases follow their clients.
-const WARM_UP: Duration = Duration::from_secs(25);
 /// A side has done what a load has left to do once it takes less than so many cores, or after so many rests.
 const QUIET_CORES: f64 = 0.2;
 const MOST_RESTS: usize = 20;
@@ -185,13 +183,13 @@ async fn measure_all(args: &Args, scratch: &Scratch) -> Result<bool> {
             sides.prepare_pgbench(&bar)?;
             prepared = true;
         }
-        if matches!(kind, Kind::TpcC(..)) {
+        if let Kind::TpcC(_, seating) = kind {
             if !std::mem::replace(&mut has_tpcc, true) {
                 sides.prepare_tpcc(args.warehouses, &bar).await?;
             }
             for side in sides.started().into_iter().filter(|it| *it != Side::Etcd) {
                 bar.set_message(format!("warming up {} on {}", kind.name(), side.name()));
-                sides.measure(kind, side, args, WARM_UP).await?;
+                sides.measure(kind, side, args, seating.warm_up()).await?;
             }
         }
         for round in 1..=args.rounds {

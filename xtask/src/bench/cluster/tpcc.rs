@@ -62,6 +62,15 @@ impl Seating {
         }
     }
 
+    /// How long each side works before it is measured: caches fill, and leases follow their clients.
+    pub fn warm_up(self) -> Duration {
+        match self {
+            // The last shard is split between its gateways after about 45 s: one with little load takes long to fill its sample.
+            Seating::InTurn => Duration::from_secs(60),
+            _ => Duration::from_secs(25),
+        }
+    }
+
     /// From 0 on; it may be above the number of nodes.
     fn node(self, home: i32, warehouses: i32) -> usize {
         match self {
