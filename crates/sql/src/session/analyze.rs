@@ -18,7 +18,7 @@ impl Session {
             .cloned()
             .collect();
         for (schema, name) in names {
-            if let Relation::Table(table) = self.relation(schema.as_deref(), name)? {
+            if let Some(Relation::Table(table)) = self.maintained(schema.as_deref(), name)? {
                 tables.extend(ctx.catalog.with_descendants(&table));
             }
         }

@@ -207,8 +207,8 @@ impl Session {
                     Box::pin(self.run_analyze(relations)).await?;
                 }
                 for (schema, name) in relations {
-                    let relation = self.relation(schema.as_deref(), name)?;
-                    if let ("CLUSTER", Relation::Table(table)) = (*tag, &relation) {
+                    let relation = self.maintained(schema.as_deref(), name)?;
+                    if let ("CLUSTER", Some(Relation::Table(table))) = (*tag, &relation) {
                         self.expr_settings
                             .authority
                             .rights(&self.catalog())
@@ -495,6 +495,15 @@ impl Session {
         let catalog = self.catalog();
         let rights = self.expr_settings.authority.rights(&catalog);
         rights.relation(self.database_oid, path, schema, name)
+    }
+
+    /// What VACUUM, ANALYZE and their like name. `None`: a system catalog, whose rows are computed and need no maintenance.
+    pub(super) fn maintained(&self, schema: Option<&str>, name: &str) -> Result<Option<Relation>> {
+        let built_in = crate::pg_catalog::virtual_tables();
+        match self.relation(schema, name) {
+            Err(_) if (built_in.lookup(schema.unwrap_or("pg_catalog"), name)).is_some() => Ok(None),
+            found => found.map(Some),
+        }
     }
 
     pub(super) async fn run_definition(&mut self, definition: &ast::Statement) -> Result<String> {

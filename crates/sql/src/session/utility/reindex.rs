@@ -19,10 +19,10 @@ impl Session {
             self.warn_of_skipped("REINDEX of a schema or a database rebuilds no index".to_owned());
             return Ok(());
         };
-        let (root, mut only) = match self.relation(schema.as_deref(), name)? {
-            Relation::Table(table) => (table, None),
-            Relation::Index(table, oid) => (table, Some(BTreeSet::from([oid]))),
-            Relation::View(_) | Relation::Sequence(_) => return Ok(()),
+        let (root, mut only) = match self.maintained(schema.as_deref(), name)? {
+            Some(Relation::Table(table)) => (table, None),
+            Some(Relation::Index(table, oid)) => (table, Some(BTreeSet::from([oid]))),
+            Some(Relation::View(_) | Relation::Sequence(_)) | None => return Ok(()),
         };
         let catalog = self.catalog();
         (self.expr_settings.authority.rights(&catalog))
