@@ -121,7 +121,7 @@ pub fn parse<'a>(name: &str, arguments: &'a [String]) -> Result<Command<'a>, Str
         "\\dx" => Command::List(catalog::extensions(rest)),
         "\\dn" => Command::List(catalog::schemas(rest)),
         "\\du" | "\\dg" => Command::List(catalog::roles(rest)),
-        "\\l" => Command::List(catalog::databases()),
+        "\\l" => Command::List(catalog::databases(rest)),
         "\\sf" => Command::Definition(catalog::function_text(needed(0)?)),
         "\\sv" => Command::Definition(catalog::view_text(needed(0)?)),
         "\\c" | "\\connect" => Command::Connect(arguments),

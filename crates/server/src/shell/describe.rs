@@ -32,12 +32,17 @@ impl Shell {
                 _ => "Relation",
             };
             self.say(&format!("{what} {schema}.{relation}\n"))?;
-            self.show(&catalog::columns(&oid))?;
+            self.show(&match kind.as_str() {
+                "S" => catalog::sequence(&oid),
+                _ => catalog::columns(&oid),
+            })?;
             self.list("Indexes", &catalog::indexes_of(&oid))?;
             self.list("Constraints", &catalog::constraints_of(&oid))?;
             self.list("Referenced by", &catalog::references_to(&oid))?;
             self.list("Triggers", &catalog::triggers_of(&oid))?;
+            self.list("Policies", &catalog::policies_of(&oid))?;
             self.list("Partitions", &catalog::partitions_of(&oid))?;
+            self.list("Child tables", &catalog::children_of(&oid))?;
         }
         Ok(())
     }

@@ -70,12 +70,16 @@ pub fn remember(editor: &mut SqlEditor, input: &str) {
     }
 }
 
+/// The parameters of a backup's location may be the keys of a cloud.
 fn may_hold_password(input: &str) -> bool {
-    let mut logins = input
-        .split("://")
-        .skip(1)
-        .filter_map(|it| it.split_once('@'));
-    input.to_ascii_lowercase().contains("password") || logins.any(|it| it.0.contains(':'))
+    let lower = input.to_ascii_lowercase();
+    let has_secret = |url: &str| {
+        let has_login = url.split_once('@').is_some_and(|it| it.0.contains(':'));
+        has_login || url.split_once('?').is_some_and(|it| it.1.contains('='))
+    };
+    lower.contains("password")
+        || lower.contains("passphrase")
+        || lower.split("://").skip(1).any(has_secret)
 }
 
 /// Where the history is kept.
@@ -184,6 +188,9 @@ mod tests {
     fn passwords_stay_out_of_the_history() {
         assert!(may_hold_password("alter role ann Password 'x';"));
         assert!(may_hold_password("\\c postgres://ann:x@db"));
+        assert!(may_hold_password("backup to '/b' with (passphrase = 'x');"));
+        assert!(may_hold_password("backup to 'az://b/p?sas_token=x';"));
+        assert!(!may_hold_password("backup to 's3://b/p';"));
         assert!(!may_hold_password("\\c postgres://ann@db:5450"));
     }
 

@@ -82,6 +82,35 @@ SELECT nope;
     assert!(err.starts_with("NOTICE: heard\nERROR 42703"), "{err}");
 }
 
+#[test]
+fn descriptions_have_identities_policies_children_and_the_bounds_of_sequences() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (home, node) = (folder.path(), Node::start(folder.path()));
+    let script = r"
+CREATE TABLE g (id int GENERATED ALWAYS AS IDENTITY (START 70), x int GENERATED ALWAYS AS (id * 2) STORED);
+CREATE POLICY own ON g FOR UPDATE USING (id > 1);
+CREATE TABLE heir () INHERITS (g);
+CREATE DATABASE shop;
+\d g
+\d g_id_seq
+\l sh*
+";
+    fs::write(home.join("script"), script).expect("a file");
+    let output = shell(&node, home).args(["-qAt", "-f", "script"]).output();
+    let output = output.expect("the program runs");
+    let out = String::from_utf8_lossy(&output.stdout);
+    for expected in [
+        "id|integer|not null|generated always as identity\n",
+        "x|integer||generated always as (id * 2) stored\n",
+        "Policies:\n    (off)  own  FOR UPDATE  TO public  USING (",
+        "Child tables:\n    heir\n",
+        "integer|70|1|2147483647|1|f|1\nshop|",
+    ] {
+        assert!(out.contains(expected), "{expected}: {output:?}");
+    }
+    assert_eq!(out.matches("|UTF8").count(), 1, "{out}");
+}
+
 /// A shell at a terminal of 80 by 24.
 struct Terminal {
     child: Child,
