@@ -98,7 +98,8 @@ fn choose_among(mut found: Vec<Summary>, request: &RestoreRequest) -> Result<(St
     };
     if request.object == Object::All && found.iter().any(|it| it.database != newest.database) {
         let error = invalid("the location has backups of several databases");
-        return Err(error.hint("Name one: RESTORE DATABASE."));
+        let hint = "Name one by RESTORE DATABASE, or one backup by WITH (backup = '…') or --backup. SHOW BACKUPS IN '…' lists them.";
+        return Err(error.hint(hint));
     }
     let Some(micros) = request.as_of_micros else {
         return Ok((newest.name.clone(), newest.upto));
