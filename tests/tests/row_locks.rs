@@ -127,6 +127,21 @@ fn statements_wait_for_what_may_change_their_outcome() {
     assert!(table == EXPECTED, "{table}");
 }
 
+#[test]
+fn a_parent_waits_only_for_its_own_children_also_without_their_index() {
+    let mut stage = Stage::new(1, 3);
+    stage.ok(0, TABLES);
+    stage.ok(0, "INSERT INTO par VALUES (1, 1, 0), (3, 3, 0)");
+    stage.ok(0, "INSERT INTO kid VALUES (1, 1), (2, 3)");
+    stage.ok(1, "BEGIN; DELETE FROM kid WHERE id = 1");
+    let refused = stage.act(2, "DELETE FROM par WHERE id = 3");
+    let error = refused.expect("no wait").expect_err("it has a child");
+    assert_eq!(error.state.as_str(), "23503");
+    assert!(stage.act(2, "DELETE FROM par WHERE id = 1").is_none());
+    stage.ok(1, "COMMIT");
+    assert_eq!(stage.wait(2).expect("its child has gone"), ["DELETE 1"]);
+}
+
 fn play(stage: &mut Stage, first: &str, second: &str, end: &str) -> String {
     stage.ok(0, "DELETE FROM kid; DELETE FROM par");
     stage.ok(0, "INSERT INTO par VALUES (1, 1, 0), (3, 3, 0)");

@@ -164,8 +164,12 @@ impl Writer<'_> {
         for _ in 0..=MAX_RESTARTS {
             let mut is_gone = false;
             let mut cursor = path.open(values, self.ctx, Some(1))?;
-            while let Some((key, _)) = cursor.next(&mut Reader::Transaction(self.txn)).await? {
+            while let Some((key, seen)) = cursor.next(&mut Reader::Transaction(self.txn)).await? {
                 self.ctx.pace().await?;
+                // Children without an index are found among all rows of their table.
+                if path.residual.is_some() && !matches(path, &seen, values, self.ctx)? {
+                    continue;
+                }
                 let locked = self.txn.lock_row(&key, mode, policy).await?;
                 is_gone |= matches!(locked, LockedRow::Changed(_));
                 if let Some(value) = found(locked)
