@@ -174,6 +174,19 @@ pub fn name_key(kind: NameKind, parent: ObjectId, name: &str) -> Vec<u8> {
     system_key(NAMES, &rest)
 }
 
+/// The name in a [`name_key`]; that of a routine without its types.
+pub fn name_in_key(key: &[u8]) -> Option<&str> {
+    let rest = key.strip_prefix(&system_key(NAMES, &[])[..])?;
+    let name = std::str::from_utf8(rest.get(1 + size_of::<ObjectId>()..)?).ok()?;
+    name.split('\0').next()
+}
+
+/// The object of a [`descriptor_key`].
+pub fn object_in_key(key: &[u8]) -> Option<ObjectId> {
+    let rest = key.strip_prefix(&system_key(DESCRIPTORS, &[])[..])?;
+    Some(ObjectId::from_be_bytes(rest.try_into().ok()?))
+}
+
 /// All keys that start with `prefix`.
 pub fn span_of(prefix: &[u8]) -> Span {
     let end = key::prefix_end(prefix).unwrap_or_else(|| vec![0xff; prefix.len() + 1]);

@@ -2,8 +2,8 @@
 
 use super::ADVISORY_LOCK_INDEX_ID;
 use crate::access::{Privileges, Rights};
-use crate::catalog::Catalog;
-use crate::catalog::descriptor::{PRIMARY_INDEX_ID, Table};
+use crate::catalog::descriptor::{Descriptor, ObjectId, PRIMARY_INDEX_ID, Table};
+use crate::catalog::{Catalog, store};
 use txn::kv::WaitPolicy;
 use types::{Error, FormatContext, SqlState, key};
 
@@ -38,7 +38,7 @@ impl Locked {
     }
 }
 
-/// `None`: it is not known here, or one of the system's rows. Keys of rows are shown only if the role may read all of them.
+/// `None`: it is not known here, or one of the system's rows that is no part of a definition. Keys of rows are shown only if the role may read all of them.
 pub fn lock_name(rights: &Rights<'_>, key: &[u8]) -> Option<String> {
     let catalog = rights.catalog;
     if let Some(locked) = Locked::of(key) {
@@ -49,6 +49,12 @@ pub fn lock_name(rights: &Rights<'_>, key: &[u8]) -> Option<String> {
                 format!("advisory lock ({}, {})", (bits >> 32) as i32, bits as i32)
             }
         });
+    }
+    if let Some(name) = store::name_in_key(key) {
+        return Some(format!("the name \"{name}\""));
+    }
+    if let Some(oid) = store::object_in_key(key) {
+        return Some(definition_name(catalog, oid));
     }
     let table = table_of_key(catalog, key)?;
     let (index, rest) = index_of_key(key)?;
@@ -67,6 +73,22 @@ pub fn lock_name(rights: &Rights<'_>, key: &[u8]) -> Option<String> {
         "an entry of index \"{}\" of table \"{}\"",
         index.name, table.name
     ))
+}
+
+fn definition_name(catalog: &Catalog, oid: ObjectId) -> String {
+    let (kind, name) = match catalog.descriptor(oid) {
+        Some(Descriptor::Role(it)) => ("role", it.name),
+        Some(Descriptor::Database(it)) => ("database", it.name),
+        Some(Descriptor::Schema(it)) => ("schema", it.name),
+        Some(Descriptor::Table(it)) => (it.kind(), it.name),
+        Some(Descriptor::View(it)) => ("view", it.name),
+        Some(Descriptor::Sequence(it)) => ("sequence", it.name),
+        Some(Descriptor::Type(it)) => ("type", it.name),
+        Some(Descriptor::Routine(it)) => ("routine", it.name),
+        // It was dropped, or is not committed yet.
+        None => return format!("the definition of object {oid}"),
+    };
+    format!("the definition of {kind} \"{name}\"")
 }
 
 /// The error of a request for a row's lock. That of NOWAIT gets the name of the table, which no shard knows.
@@ -150,5 +172,24 @@ mod tests {
             let key = advisory_lock_key(5, &two).expect("numbers");
             assert_eq!(lock_name(&rights, &key[..end]), None);
         }
+    }
+
+    #[test]
+    fn definitions_and_their_names_are_named() {
+        let mut catalog = Catalog::default();
+        catalog.put(Descriptor::Role(crate::catalog::descriptor::Role {
+            oid: 20_000,
+            name: "ann".to_owned(),
+            ..Default::default()
+        }));
+        let rights = crate::access::Authority::SYSTEM.rights(&catalog);
+        let name = |key: Vec<u8>| lock_name(&rights, &key).expect("a name");
+        assert_eq!(
+            name(store::descriptor_key(20_000)),
+            "the definition of role \"ann\""
+        );
+        assert_eq!(name(store::descriptor_key(7)), "the definition of object 7");
+        let key = store::name_key(store::NameKind::Routine, 2200, "twice\0[Int4]");
+        assert_eq!(name(key), "the name \"twice\"");
     }
 }
