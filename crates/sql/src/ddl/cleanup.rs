@@ -14,6 +14,7 @@
 
 use crate::catalog::store::{dropped_data_id, dropped_span_key, dropped_spans, span_of};
 use crate::cluster::ClusterActions;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use txn::kv::{Key, LockMode, ReadScope, Span, WaitPolicy};
 use txn::{Coordinator, Isolation, Transaction};
@@ -28,13 +29,20 @@ pub(super) fn mark(txn: &mut Transaction, data_id: u32) -> Result<()> {
     txn.put(dropped_span_key(data_id), Vec::new())
 }
 
-/// Where the last batch ended, so that the next does not walk over what is deleted already. Only a
+/// Where the last batches ended, so that the next does not walk over what is deleted already. Only a
 /// hint: a new one starts at the first row.
 #[derive(Default)]
 pub struct Position {
-    /// That of the last batch. Before it lie the tombstones of many others.
+    /// Where the search for the next mark begins. Before it lie the tombstones of many others.
     mark: Option<Key>,
-    data_id: u32,
+    /// By data id, of the tables that are begun: the present one, and the large ones that wait.
+    tables: BTreeMap<u32, Progress>,
+    /// The last batch was of one that waits.
+    has_tried_in_vain: bool,
+}
+
+#[derive(Default)]
+struct Progress {
     next: Option<Key>,
     /// The row that the last batch left for the next one.
     spared: Option<Key>,
@@ -49,7 +57,7 @@ const SLOW_PAUSE: Duration = Duration::from_micros(250);
 const PAUSE: Duration = Duration::from_micros(50);
 
 /// Deleting rows one by one moves them to the history and frees nothing. That is for small tables; a large one waits until the
-/// store removes its rows for good, with a try now and then.
+/// store removes its rows for good, with a try now and then. Between two tries the other tables have their turn.
 const PLAIN_BATCHES: u32 = 10;
 const PLAIN_PAUSE: Duration = Duration::from_secs(5);
 
@@ -66,12 +74,22 @@ impl Position {
         };
     }
 
+    /// After a batch. `None`: the table has no rows any more.
+    fn note(&mut self, mark: &Key, data_id: u32, progress: Option<Progress>) {
+        self.has_tried_in_vain =
+            (progress.as_ref()).is_some_and(|it| it.plain_batches >= PLAIN_BATCHES);
+        if !self.has_tried_in_vain {
+            self.mark = Some(mark.clone());
+        }
+        self.tables.extend(progress.map(|it| (data_id, it)));
+    }
+
     /// How long to rest after a batch of so many rows, `since` after the cleaner's begin.
     pub fn pause_after(&self, rows: u32, since: Duration) -> Duration {
         if rows == 0 {
             return (since / 8).clamp(WAIT, LONGEST_WAIT);
         }
-        if self.plain_batches >= PLAIN_BATCHES {
+        if self.has_tried_in_vain {
             return PLAIN_PAUSE;
         }
         match since < SLOW_TIME {
@@ -102,6 +120,8 @@ pub async fn delete_dropped(
     let Some((mark, _, marked_at)) = found else {
         return Ok(None);
     };
+    // After a wait or a failure the other tables come first: this one may be needed for hours, or its shard have no lease holder.
+    position.mark = Some(Span::of_key(&mark).end);
     // A statement without a snapshot so far is not waited for: the store keeps the history for it.
     let oldest = coordinator.snapshots().oldest(marked_at);
     if oldest.is_some_and(|oldest| oldest < marked_at)
@@ -115,17 +135,12 @@ pub async fn delete_dropped(
     let policy = WaitPolicy::Wait {
         deadline_nanos: None,
     };
-    // After a failure the other tables come first: this one's shard may have no lease holder for long.
-    position.mark = Some(Span::of_key(&mark).end);
     // One cleaner at a time per span; nobody else writes to a dropped span.
     txn.lock(&mark, LockMode::Update, policy).await?;
     let mut span = span_of(&key::table_prefix(data_id));
     txn.raise_snapshot(std::slice::from_ref(&span)).await?;
-    if position.data_id == data_id
-        && let Some(next) = position.next.take()
-    {
-        span.start = next;
-    }
+    let before = position.tables.remove(&data_id).unwrap_or_default();
+    span.start = before.next.unwrap_or(span.start);
     let end = span.end.clone();
     // This transaction writes in one shard: the mark goes when no rows are left.
     let mut rows = txn
@@ -140,25 +155,22 @@ pub async fn delete_dropped(
         }
     }
     let finished = rows.rows.is_empty() && rows.resume.is_none();
-    let is_plain = match &position.spared {
-        Some(row) if position.data_id == data_id => {
-            coordinator.shards().newest_version(row).await?.is_some()
-        }
-        _ => false,
+    let is_plain = match &before.spared {
+        Some(row) => coordinator.shards().newest_version(row).await?.is_some(),
+        None => false,
     };
     let goes_on = rows.resume.is_some() && rows.rows.len() > 1;
     let spared = rows.rows.pop_if(|_| goes_on).map(|(key, ..)| key);
-    *position = Position {
-        mark: Some(mark.clone()),
-        data_id,
+    let progress = Progress {
         next: Some(spared.clone().or(rows.resume).unwrap_or(end)),
         spared,
         plain_batches: if is_plain {
-            position.plain_batches + 1
+            before.plain_batches + 1
         } else {
             0
         },
     };
+    position.note(&mark, data_id, Some(progress).filter(|_| !finished));
     let mut deleted = 0;
     for (key, _, _) in rows.rows {
         txn.delete(key)?;

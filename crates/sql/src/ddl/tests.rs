@@ -496,6 +496,29 @@ async fn two_cleaners_of_one_large_table_both_slow_down() {
 }
 
 #[tokio::test]
+async fn a_large_table_that_waits_does_not_hold_up_a_small_one() {
+    let mut w = World::new().await;
+    w.ok("create table large (a int primary key)").await;
+    w.ok("create table small (a int primary key)").await;
+    let rows = Vec::from_iter((0..20_000).map(|it| [Datum::Int4(it)]));
+    let rows = Vec::from_iter(rows.iter().map(|it| &it[..]));
+    w.insert("large", &rows).await;
+    w.insert("small", &rows[..2]).await;
+    let small = TableCodec::new(w.table("small")).unwrap();
+    w.ok("drop table large, small").await;
+    let mut position = cleanup::Position::default();
+    let mut long_pauses = Vec::new();
+    for batch in 0..15 {
+        let deleted = cleanup::delete_dropped(&w.coordinator, &mut position, None).await;
+        let pause = position.pause_after(deleted.unwrap().unwrap(), std::time::Duration::ZERO);
+        long_pauses.extend((pause.as_secs() > 0).then_some(batch));
+    }
+    assert_eq!(w.keys(small.whole_span()).await, 0);
+    // Its rows, its mark; then the large one goes on as slowly as before.
+    assert_eq!(long_pauses, [10, 13, 14]);
+}
+
+#[tokio::test]
 async fn indexes_are_built_over_rows() {
     let mut w = World::new().await;
     w.ok("create table t (a int, b int)").await;
