@@ -368,6 +368,30 @@ async fn three_nodes_split_under_load_and_count_right() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_large_commit_goes_through_splits_that_come_after_its_parts() {
+    let cluster = Cluster::start(3).await;
+    cluster.until_settled().await;
+    let (node, rows) = (&cluster.nodes[1], 4000);
+    let value = "v".repeat(4096);
+    let mut txn = node.coordinator.begin(Isolation::ReadCommitted, false);
+    for row in 0..rows {
+        let key = format!("k{row:04}").into_bytes();
+        txn.put(key, value.clone()).expect("room");
+    }
+    assert!(txn.is_large());
+    txn.stage().await.expect("all parts are staged");
+    // Its gateway hears of the first and not of the others. The last leaves a shard without any of its keys.
+    for (at, border) in [(1, "k1001"), (0, "k3001"), (2, "k3000a")] {
+        split(&cluster.nodes[at].store, border).await;
+    }
+    txn.commit().await.expect("a commit");
+    for node in &cluster.nodes {
+        let found = all(&node.coordinator, false).await.expect("rows");
+        assert_eq!(found.len(), rows);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_follower_that_was_away_during_a_split_catches_up_by_its_log() {
     away_during_a_split(failover_options()).await;
 }

@@ -5,6 +5,7 @@
 //! and returns a [`MaybeReady`]. Several gateways may stand over the same shards.
 
 use crate::history::{HistoryPage, HistoryRequest};
+use crate::layout::Layout;
 use crate::overlay::Overlay;
 use crate::two_phase::HoldRequest;
 use bytes::Bytes;
@@ -250,6 +251,8 @@ pub struct Staged {
     pub last: Key,
     /// How many parts they are.
     pub parts: u64,
+    /// Stays at the gateway.
+    pub layout: Layout,
 }
 
 impl Staged {
@@ -280,6 +283,16 @@ impl CommitRequest {
             reads_promised: self.reads_promised,
             participants: self.participants.clone(),
         }
+    }
+
+    /// Of one shard's share with keys on both sides of `border`: takes away the writes from there on.
+    pub(crate) fn split_off(&mut self, border: &Key) -> Result<Self> {
+        let mut behind = self.copy();
+        let before = self.writes.partition_point(|(key, _)| key < border);
+        behind.writes = self.writes.split_off(before);
+        let staged = self.staged.iter_mut().map(|it| it.split_off(border));
+        behind.staged = staged.collect::<Result<_>>()?;
+        Ok(behind)
     }
 
     /// See [`writes_catalog`].

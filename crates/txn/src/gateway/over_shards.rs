@@ -237,13 +237,14 @@ impl Shared {
                 Some((store, _)) => Asked::new(store, &self.router.load().route(last)),
                 None => self.find(&Target::At(last.clone()), &mut search).await?,
             };
-            let may_be_cut = request.staged.is_empty() && self.follows_splits();
-            if !asked.shard.holds(first) && !may_be_cut {
-                return Err(locks_lost("A shard was split."));
-            }
-            let before = (request.writes).partition_point(|(key, _)| *key < asked.shard.start);
-            let mut piece = request.copy();
-            piece.writes.drain(..before);
+            let (piece, rest) = match asked.shard.holds(first) {
+                true => (request.copy(), None),
+                false if self.follows_splits() => {
+                    let mut rest = request.copy();
+                    (rest.split_off(&asked.shard.start)?, Some(rest))
+                }
+                false => return Err(locks_lost("A shard was split.")),
+            };
             let (server, lease) = (self.server(asked.store), locked.map(|(_, lease)| lease));
             match server
                 .commit(asked.shard.id, self.store, piece, lease)
@@ -252,10 +253,10 @@ impl Shared {
                 Ok(answer) => {
                     self.router.load().believe(asked.shard.id, asked.store);
                     lowest = lowest.min(answer.at);
-                    if before == 0 {
+                    let Some(rest) = rest else {
                         return Ok(Prepared { answer, lowest });
-                    }
-                    request.writes.truncate(before);
+                    };
+                    request = rest;
                     if let Some(participants) = &mut request.participants {
                         participants.begun = participants.begun.max(answer.at);
                     }

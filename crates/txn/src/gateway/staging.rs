@@ -9,9 +9,9 @@ use super::commit::locks_lost;
 use super::locks::touch_of;
 use super::search::Search;
 use crate::kv::{Key, Span, Staged, TxnId};
+use crate::layout::Layout;
 use crate::overlay::Overlay;
 use crate::part::{Part, PartBuilder};
-use crate::read_set::successor;
 use crate::shard_server::{Failure, Fate};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
@@ -28,7 +28,8 @@ const PARTS_IN_FLIGHT: usize = 4;
 const UNRESOLVED_PARTS: u64 = 512;
 /// Between two questions whether a shard has resolved all parts.
 const RESOLVED_PAUSE: Duration = Duration::from_millis(50);
-/// How often the shares are worked out while shards keep changing. The commit then fails with 40001 if they are wrong.
+/// How often the shares are worked out while shards keep changing. One that is too wide after that is prepared piece by piece, which
+/// takes a round for each.
 const SHARES_ATTEMPTS: usize = 8;
 
 impl Shared {
@@ -63,14 +64,14 @@ impl Shared {
         while let Some(done) = in_flight.next().await {
             headers.extend(done?);
         }
-        headers.sort_unstable_by(|a, b| a.first.cmp(&b.first));
-        let mut shares = self.staged_shares(&writes, &headers)?;
+        let layout = Layout::new(writes, headers);
+        let mut shares = self.staged_shares(&layout)?;
         for _ in 0..SHARES_ATTEMPTS {
             // The first shards were last heard of long ago. One that was split since says so when it is asked.
             for key in shares.iter().flat_map(|share| [&share.first, &share.last]) {
                 self.fate(txn, key).await?;
             }
-            let known = std::mem::replace(&mut shares, self.staged_shares(&writes, &headers)?);
+            let known = std::mem::replace(&mut shares, self.staged_shares(&layout)?);
             if known == shares {
                 break;
             }
@@ -127,27 +128,17 @@ impl Shared {
         Ok(headers)
     }
 
-    /// What each shard has, by the map as it is now. A split cuts the part that it meets in two.
-    fn staged_shares(&self, writes: &Overlay, headers: &[Part]) -> Result<Vec<Staged>> {
-        let (Some(first), Some(last)) = (headers.first(), headers.last()) else {
+    /// What each shard has, by the map as it is now.
+    fn staged_shares(&self, layout: &Layout) -> Result<Vec<Staged>> {
+        let Some(all) = layout.span() else {
             return Ok(Vec::new());
         };
-        let (router, end) = (self.router.load(), successor(&last.last));
         let mut shares = Vec::new();
-        for route in router.overlapping(&first.first, Some(&end)) {
-            let span = Span {
+        for route in self.router.load().overlapping(&all.start, Some(&all.end)) {
+            shares.extend(layout.within(&Span {
                 start: route.shard.start.clone(),
-                end: route.shard.end.as_ref().unwrap_or(&end).clone(),
-            };
-            let outermost = |reverse| -> Result<Option<Key>> {
-                let (page, _) = writes.page(&span, reverse, 1, usize::MAX)?;
-                Ok(page.first().map(|(key, _)| Key::copy_from_slice(key)))
-            };
-            if let (Some(first), Some(last)) = (outermost(false)?, outermost(true)?) {
-                let before = headers.partition_point(|part| part.last < first);
-                let parts = (headers.partition_point(|part| part.first <= last) - before) as u64;
-                shares.push(Staged { first, last, parts });
-            }
+                end: route.shard.end.as_ref().unwrap_or(&all.end).clone(),
+            })?);
         }
         Ok(shares)
     }
@@ -158,9 +149,11 @@ impl Shared {
         let unresolved = self.unresolved_parts.fetch_add(parts, Ordering::Relaxed) + parts;
         let (done, resolved) = futures::channel::oneshot::channel();
         let shared = Arc::clone(&self);
+        // Without the layout, which has all writes.
+        let lasts = Vec::from_iter(staged.into_iter().map(|share| share.last));
         let watch = async move {
-            for share in staged {
-                while let Ok(Fate::Prepared(_)) = shared.fate(txn, &share.last).await {
+            for last in lasts {
+                while let Ok(Fate::Prepared(_)) = shared.fate(txn, &last).await {
                     shared.env.clock.sleep(RESOLVED_PAUSE).await;
                 }
             }

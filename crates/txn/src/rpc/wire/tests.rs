@@ -255,7 +255,12 @@ fn request() -> impl Strategy<Value = Request> {
                 let (first, last) = ("a".into(), "b".into());
                 request
                     .staged
-                    .extend((parts > 0).then_some(crate::kv::Staged { first, last, parts }));
+                    .extend((parts > 0).then_some(crate::kv::Staged {
+                        first,
+                        last,
+                        parts,
+                        layout: Default::default(),
+                    }));
                 Request::Commit {
                     shard,
                     request,

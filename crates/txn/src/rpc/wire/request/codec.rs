@@ -399,7 +399,12 @@ fn read_request(reader: &mut Reader, kind: u8) -> Option<Request> {
             let locked_under = option(reader, lease)?;
             if kind == COMMIT_STAGED {
                 let ((first, last), parts) = (ends(reader)?, reader.varint()?);
-                request.staged.push(Staged { first, last, parts });
+                request.staged.push(Staged {
+                    first,
+                    last,
+                    parts,
+                    layout: Default::default(),
+                });
             }
             Request::Commit {
                 shard,
