@@ -2,6 +2,7 @@
 
 use crate::gateways::Client;
 use sql::instance::{Instance, InstanceOptions};
+use sql::response::TransactionStatus;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use txn::Coordinator;
@@ -178,21 +179,103 @@ async fn an_unknown_outcome_is_told_at_once() {
 }
 
 #[tokio::test]
-async fn blocks_and_strings_of_statements_fail_as_ever() {
+async fn the_first_statement_of_a_block_is_tried_again_with_what_was_set_for_it() {
     let mut world = World::new(false).await;
-    world.refuse_commits(1);
-    world.client.ok("BEGIN; UPDATE t SET a = 5").await;
-    assert_eq!(world.client.fails("COMMIT").await, "40001");
-    world.client.ok("BEGIN").await;
-    world.moving.locks.store(1, Ordering::SeqCst);
-    assert_eq!(world.client.fails("UPDATE t SET a = 6").await, "40001");
-    assert_eq!(world.client.fails("SELECT 1").await, "25P02");
-    world.client.ok("ROLLBACK").await;
-    // The first has been answered when the second finds the lease moved.
-    world.refuse_commits(1);
-    let both = "UPDATE t SET a = 7; UPDATE t SET a = a + 1";
-    assert_eq!(world.client.fails(both).await, "40001");
+    for sql in [
+        "BEGIN",
+        "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE",
+        "SET LOCAL app.step = 6",
+        "SAVEPOINT s",
+    ] {
+        world.client.ok(sql).await;
+    }
+    world.moving.locks.store(2, Ordering::SeqCst);
+    let add = "UPDATE t SET a = a + current_setting('app.step')::int RETURNING a";
+    assert_eq!(world.client.ok(add).await, ["6"]);
+    let level = "SHOW transaction_isolation";
+    assert_eq!(world.client.ok(level).await, ["serializable"]);
+    world.client.ok("ROLLBACK TO s; COMMIT").await;
     assert_eq!(world.value().await, ["0"]);
+
+    // One that is given up leaves a failed block.
+    for (level, refusals) in [("REPEATABLE READ", 1), ("READ COMMITTED", 11)] {
+        let begin = format!("BEGIN ISOLATION LEVEL {level}");
+        world.client.ok(&begin).await;
+        world.moving.locks.store(refusals, Ordering::SeqCst);
+        assert_eq!(world.client.fails("UPDATE t SET a = 6").await, "40001");
+        assert_eq!(world.client.fails("SELECT 1").await, "25P02");
+        world.client.ok("ROLLBACK").await;
+    }
+    world.end().await;
+}
+
+#[tokio::test]
+async fn a_transaction_within_one_query_string_is_run_again() {
+    let mut world = World::new(false).await;
+    for (sql, value) in [
+        ("UPDATE t SET a = a + 1; UPDATE t SET a = a * 3", "3"),
+        (
+            "BEGIN; UPDATE t SET a = a + 1; UPDATE t SET a = a * 3; COMMIT",
+            "12",
+        ),
+    ] {
+        world.refuse_commits(2);
+        world.client.ok(sql).await;
+        assert_eq!(world.refused(), 2);
+        assert_eq!(world.value().await, [value]);
+    }
+    world.end().await;
+}
+
+#[tokio::test]
+async fn what_the_client_may_have_acted_on_is_not_run_again() {
+    let mut world = World::new(false).await;
+    // The first value takes a commit of its own.
+    world.client.ok("CREATE SEQUENCE s").await;
+    world.client.ok("SELECT nextval('s')").await;
+    for (before, failing) in [
+        ("BEGIN; UPDATE t SET a = 5", "COMMIT"),
+        ("BEGIN; UPDATE t SET a = 5; SET LOCAL app.x = 1", "COMMIT"),
+        ("BEGIN; SELECT a FROM t", "UPDATE t SET a = 5; COMMIT"),
+        ("", "UPDATE t SET a = 5 RETURNING a; UPDATE t SET a = 6"),
+        ("BEGIN", "UPDATE t SET a = 5; SAVEPOINT s; COMMIT"),
+        // The second run inserts no row.
+        (
+            "BEGIN",
+            "INSERT INTO t SELECT 2, 0 WHERE nextval('s') = 2; UPDATE t SET a = 5; COMMIT",
+        ),
+    ] {
+        world.refuse_commits(1);
+        world.client.ok(before).await;
+        assert_eq!(world.client.fails(failing).await, "40001", "{failing}");
+        assert_eq!(world.client.session.status(), TransactionStatus::Idle);
+        assert_eq!(world.client.ok("SELECT * FROM t").await, ["1|0"]);
+    }
+    world.end().await;
+}
+
+#[tokio::test]
+async fn a_pipeline_is_run_again_until_its_client_waits() {
+    let mut world = World::new(false).await;
+    let add = "UPDATE t SET a = a * 10 + $1";
+    let parsed = world.client.session.parse("add", add, &[]).await;
+    parsed.expect("it is valid");
+    for flushes in [false, true] {
+        world.refuse_commits(1);
+        let session = &mut world.client.session;
+        for (digit, last) in [("1", false), ("2", true)] {
+            let digit = [Some(digit.into())];
+            let bound = session.bind("", "add", &[], &digit, &[]).await;
+            bound.expect("an int");
+            let answer = session.execute("", 0, last).await;
+            assert_eq!(answer.is_err(), flushes && last);
+            if flushes {
+                session.note_flush();
+            }
+        }
+        session.sync().await.expect("it has ended already");
+        assert_eq!(world.value().await, ["12"]);
+    }
     world.end().await;
 }
 

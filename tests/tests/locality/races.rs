@@ -99,7 +99,12 @@ async fn a_statement_waits_for_what_another_region_does_to_its_key() {
             "SELECT phantom_region FROM t WHERE id = 1 FOR UPDATE",
             "asia",
         ),
-        (shift, "COMMIT", &format!("BEGIN; {joined}"), "40001"),
+        (
+            shift,
+            "COMMIT",
+            &format!("BEGIN; SELECT 1; {joined}"),
+            "40001",
+        ),
     ] {
         for region in REGIONS {
             eu.ok(&format!("DROP TABLE IF EXISTS t; {TABLE}")).await;

@@ -523,6 +523,7 @@ impl Session {
 
     /// Sync: ends the implicit transaction of a pipeline.
     pub async fn sync(&mut self) -> Result<()> {
+        self.note_client_waits();
         self.end_limits();
         if self.is_implicit() {
             // Deferred checks have a time of their own: the client may have paused since its last statement.

@@ -50,6 +50,7 @@ pub mod prepared;
 mod read_time;
 mod regions;
 pub mod replication;
+mod replay;
 mod retry;
 mod routines;
 mod run;

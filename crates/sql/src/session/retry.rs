@@ -5,12 +5,14 @@
 //! tried again. PostgreSQL never fails a single statement so, and its users do not expect it. So the session
 //! tries again by itself, for both protocols in this one place.
 //!
-//! **Guarantee:** a statement is tried again only if it alone is its transaction, that had no effect (40001, and
-//! never 40003), and nothing of its answer was given out. Its time (`now()`) stays that of the first try.
+//! The same holds for the first statement of a block, and for the statements of one query string or pipeline up to their COMMIT, as
+//! long as they give no rows. Those before the failed one are run again, too ([`super::replay`]).
+//!
+//! **Guarantee:** a statement is tried again only if its transaction had no effect (40001, and never 40003), and the client cannot
+//! have acted on it. Its time (`statement_timestamp()`) stays that of the first try.
 //!
 //! # What is not tried again
-//! - Statements of a block, and those that follow others in one query string or pipeline: the client has seen
-//!   answers that hold for the old snapshot only.
+//! - Other statements of a block, and those that follow rows: the client has seen answers that hold for the old snapshot only.
 //! - A commit at Sync. The session commits with Execute if the wire layer has seen that Sync comes before any other
 //!   statement, as it does from nearly all drivers; else Execute has answered when the transaction ends.
 //! - CALL and DO once they have committed.
@@ -22,8 +24,8 @@
 use super::Session;
 use super::admission::timed;
 use super::prepared::Prepared;
-use super::transaction::BlockState;
-use crate::response::{Response, TransactionStatus};
+use super::replay::Replay;
+use crate::response::Response;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -72,50 +74,86 @@ impl Session {
         }
         let (stopwatch, mut thread_nanos) = (self.stopwatch(), 0);
         self.begin_statement_clock();
-        let alone = self.active.is_none();
+        let replay = self.take_replay();
         self.routines.has_committed = false;
         self.shared.is_unrepeatable.store(false, Relaxed);
         let notices = self.notices.len();
         let mut taken = self.shared.taken.mark();
         let seeded = self.shared.seeded.lock().clone();
         let mut retries = 0;
-        loop {
+        let mut answer = loop {
             self.lifted.begin(&prepared, written);
-            let mut answer = {
+            let answer = {
                 let once = pin!(self.execute_once(Arc::clone(&prepared), params, place));
                 let once = timed(stopwatch.as_deref(), &mut thread_nanos, once);
                 begun.span.during(once).await
             };
             self.lifted.end();
-            let may_retry = |error| alone && retries < MAX_RETRIES && self.may_start_over(error);
-            if !answer.as_ref().is_err_and(may_retry) {
-                self.fix_lasting_snapshot(&prepared).await;
-                self.note_answer(&answer, thread_nanos);
-                self.end_watch(begun, &prepared, text, &mut answer);
-                return answer.inspect_err(|_| self.fail());
-            }
-            self.start_over();
+            let (error, replay) = match (answer, &replay) {
+                (Err(error), Some(replay)) if self.may_start_over(&error, retries) => {
+                    (error, replay)
+                }
+                (answer, _) => break answer,
+            };
             taken.repeat();
             self.shared.seeded.lock().clone_from(&seeded);
+            let again = Box::pin(self.start_over(replay, error, &mut retries)).await;
             self.notices.truncate(notices);
             self.raised.lock().clear();
-            Box::pin(self.rest_before(retries)).await?;
-            retries += 1;
+            if let Err(error) = again {
+                break Err(error);
+            }
+        };
+        if let (Some(active), Some(replay), Ok(response)) = (&mut self.active, replay, &answer)
+            && !taken.has_calls()
+            && !self.shared.is_unrepeatable.load(Relaxed)
+        {
+            active.replay = replay.with(&prepared, params, place, response);
         }
+        self.fix_lasting_snapshot(&prepared).await;
+        self.note_answer(&answer, thread_nanos);
+        self.end_watch(begun, &prepared, text, &mut answer);
+        answer.inspect_err(|_| self.fail())
     }
 
     /// Whether the failed transaction had no effect, and another one may stand in for it.
-    fn may_start_over(&self, error: &Error) -> bool {
+    fn may_start_over(&self, error: &Error, retries: u32) -> bool {
         error.state == SqlState::SERIALIZATION_FAILURE
-            && self.status() == TransactionStatus::Idle
+            && retries < MAX_RETRIES
             && !self.routines.has_committed
             && !self.shared.is_unrepeatable.load(Relaxed)
     }
 
+    /// Brings the session to where it was before the statement that has `failed`, in a new transaction. Otherwise it gives the
+    /// statement's error.
+    async fn start_over(
+        &mut self,
+        replay: &Replay,
+        failed: Error,
+        retries: &mut u32,
+    ) -> Result<()> {
+        let status = self.status();
+        let error = loop {
+            self.end_attempt();
+            if let Err(canceled) = self.rest_before(*retries).await {
+                break canceled;
+            }
+            *retries += 1;
+            match self.replay(replay).await {
+                Ok(true) => return Ok(()),
+                Err(error) if self.may_start_over(&error, *retries) => {}
+                Err(error) if error.state == SqlState::QUERY_CANCELED => break error,
+                // The client was told that those statements had succeeded.
+                Ok(false) | Err(_) => break failed,
+            }
+        };
+        self.restore_status(status);
+        Err(error)
+    }
+
     /// Ends the attempt's transaction. Other portals of a pipeline stay: it is as if nothing had run yet.
-    fn start_over(&mut self) {
+    fn end_attempt(&mut self) {
         if let Some(mut active) = self.active.take() {
-            debug_assert_eq!(active.state, BlockState::Implicit);
             active.txn.rollback();
         }
         let portals = std::mem::take(&mut self.portals);

@@ -187,6 +187,7 @@ impl Session {
     /// The client waits for what it has been answered: a statement that is only parsed is over for now.
     #[inline]
     pub fn note_flush(&mut self) {
+        self.note_client_waits();
         self.take_span();
     }
 

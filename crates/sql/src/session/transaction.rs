@@ -76,6 +76,8 @@ pub struct Active {
     pub(super) claim: Option<Claim>,
     /// Above READ COMMITTED: that of its first query or change.
     pub(super) first_catalog: Option<Arc<Catalog>>,
+    /// Between its statements, as long as it can be run again.
+    pub(super) replay: Option<super::replay::Replay>,
     /// What its views have read and not handed over, also those of statements that have failed.
     view_reads: Vec<Arc<Mutex<Vec<Span>>>>,
     savepoints: Vec<Savepoint>,
@@ -170,6 +172,7 @@ impl Active {
             used_temporary: false,
             claim: None,
             first_catalog: None,
+            replay: None,
             view_reads: Vec::new(),
             savepoints: Vec::new(),
         }

@@ -98,6 +98,11 @@ impl Mark {
         }
     }
 
+    /// Whether there has been a call since.
+    pub fn has_calls(&self) -> bool {
+        (self.taken.as_ref()).is_some_and(|it| it.count.load(Relaxed) != self.first)
+    }
+
     /// Until the mark is dropped, calls get first what those since it have got.
     pub fn repeat(&mut self) {
         self.is_repeated = true;
