@@ -421,9 +421,7 @@ pub async fn rewind(
 
 /// The object whose descriptor's key this is.
 pub(crate) fn described(row_key: &[u8]) -> Result<ObjectId> {
-    let id = key::split_index_prefix(row_key).and_then(|(_, _, rest)| rest.try_into().ok());
-    id.map(ObjectId::from_be_bytes)
-        .ok_or_else(|| Error::corrupt("a descriptor's key is not readable"))
+    object_in_key(row_key).ok_or_else(|| Error::corrupt("a descriptor's key is not readable"))
 }
 
 /// Writes the roles, databases and schemas that every store has; does nothing on a store that has

@@ -50,6 +50,9 @@ struct Progress {
     plain_batches: u32,
 }
 
+/// Tables whose progress is kept: also those that another node's cleaner has finished. One that is forgotten begins at its first row.
+const MAX_BEGUN_TABLES: usize = 4096;
+
 /// A cleaner is slow for so long, and thorough afterwards.
 const SLOW_TIME: Duration = Duration::from_secs(600);
 /// For each row of a batch. Each costs about 20 microseconds on each replica, or some that follow go with it.
@@ -80,6 +83,9 @@ impl Position {
             (progress.as_ref()).is_some_and(|it| it.plain_batches >= PLAIN_BATCHES);
         if !self.has_tried_in_vain {
             self.mark = Some(mark.clone());
+        }
+        if progress.is_some() && self.tables.len() >= MAX_BEGUN_TABLES {
+            self.tables.pop_first();
         }
         self.tables.extend(progress.map(|it| (data_id, it)));
     }

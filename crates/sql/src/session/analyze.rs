@@ -6,8 +6,12 @@ use crate::catalog::Relation;
 use types::{Error, Result, SqlState};
 
 impl Session {
-    /// Without names: all tables of the database that the role may maintain.
-    pub(super) async fn run_analyze(&mut self, names: &[(Option<String>, String)]) -> Result<()> {
+    /// `command`: ANALYZE or VACUUM. Without names: all tables of the database that the role may maintain.
+    pub(super) async fn run_analyze(
+        &mut self,
+        command: &str,
+        names: &[(Option<String>, String)],
+    ) -> Result<()> {
         self.ensure_active();
         self.begin_statement().await?;
         let ctx = self.statement_context(false)?;
@@ -41,7 +45,8 @@ impl Session {
                 ctx.effects.warn(Error::new(
                     SqlState::WARNING,
                     format!(
-                        "permission denied to analyze \"{}\", skipping it",
+                        "permission denied to {} \"{}\", skipping it",
+                        command.to_ascii_lowercase(),
                         table.name
                     ),
                 ));

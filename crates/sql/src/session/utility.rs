@@ -204,7 +204,8 @@ impl Session {
             }
             Statement::Maintenance { tag, relations } => {
                 if matches!(*tag, "ANALYZE" | "VACUUM") {
-                    Box::pin(self.run_analyze(relations)).await?;
+                    Box::pin(self.run_analyze(tag, relations)).await?;
+                    return Ok(Response::Complete((*tag).into()));
                 }
                 for (schema, name) in relations {
                     let relation = self.maintained(schema.as_deref(), name)?;
