@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 use types::Error;
 
+mod partitions;
+
 const WRITERS: u64 = 3;
 /// More than are looked at within the statement's own transaction.
 const ROWS: u64 = 6000;
@@ -395,6 +397,47 @@ async fn a_build_can_be_looked_at_and_canceled() {
         other.ok("COMMIT").await;
     }
     client.ok("DROP INDEX t_a").await;
+    world.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_build_within_a_block_and_a_copy_show_their_progress() {
+    let world = World::new().await;
+    let (mut client, mut other) = (world.client(0).await, world.client(0).await);
+    client.ok(FILL).await;
+    client.ok("ANALYZE t").await;
+    client
+        .ok(
+            "CREATE FUNCTION held(id int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS
+            'BEGIN IF id = 7 THEN PERFORM pg_advisory_xact_lock(1); END IF; RETURN id; END'",
+        )
+        .await;
+    other.ok("SELECT pg_advisory_lock(1)").await;
+    let building = tokio::spawn(async move {
+        client.ok("BEGIN; CREATE INDEX ON t (held(id))").await;
+        client
+    });
+    let shown = "SELECT relid::regclass, command, tuples_done BETWEEN 8 AND 5999, tuples_total FROM pg_stat_progress_create_index";
+    until(&mut other, shown, "t|CREATE INDEX|t|6000").await;
+    other.ok("SELECT pg_advisory_unlock(1)").await;
+    let mut client = building.await.expect("no panic");
+    assert_eq!(other.ok(shown).await, [""; 0]);
+    client.ok("ROLLBACK").await;
+
+    let mut copy = client
+        .session
+        .simple("COPY t (id) FROM STDIN WHERE id % 4 <> 0");
+    let begun = client.session.next_simple(&mut copy).await;
+    begun.expect("a statement").expect("it begins");
+    let data = String::from_iter((10_000..11_024).map(|id| format!("{id}\n")));
+    let sent = client.session.copy_in_data(data.into()).await;
+    sent.expect("rows");
+    let sent = client.session.copy_in_data("1".into()).await;
+    sent.expect("the beginning of a row");
+    let shown = "SELECT relid::regclass, command, type, bytes_processed, tuples_processed, tuples_excluded FROM pg_stat_progress_copy";
+    assert_eq!(other.ok(shown).await, ["t|COPY FROM|PIPE|6145|768|256"]);
+    client.session.copy_in_fail("enough");
+    assert_eq!(other.ok(shown).await, [""; 0]);
     world.end().await;
 }
 

@@ -17,6 +17,7 @@ const PLACES: &[&str] = &["oid", "database", "schema", "object"];
 /// Fields in which all numbers from [`FIRST_USER_OBJECT_ID`] on are ids. Smaller ones are built-in objects, or positions.
 const IDS: &[&str] = &[
     "Index",
+    "adopted",
     "array_oid",
     "children",
     "clustered_on",

@@ -177,7 +177,7 @@ impl Selection {
                 });
             }
             if let Descriptor::Table(table) = descriptor {
-                at_rest(table, &mut notes);
+                at_rest(table, &catalog, &mut notes);
                 table.partition.take_if(|_| Some(table.oid) == root);
                 if Some(table.oid) == root {
                     stand_alone(table, &catalog, &mut notes);
@@ -265,36 +265,41 @@ fn stand_alone(table: &mut Table, catalog: &Catalog, notes: &mut Vec<String>) {
 }
 
 /// Leaves out what jobs were doing to a table, which nobody would finish, and what ties it to its cluster.
-fn at_rest(table: &mut Table, notes: &mut Vec<String>) {
+fn at_rest(table: &mut Table, catalog: &Catalog, notes: &mut Vec<String>) {
     table.successor = None;
     (table.streamed.rewritten, table.streamed.replicated) = (None, None);
-    if table.partitioning.is_none() {
-        // The index that one was to replace is whole.
-        (table.indexes).retain(|index| index.vector().is_none_or(|it| it.replaces.is_none()));
-        table.indexes.retain_mut(|index| {
-            if !index.becomes_primary && (index.valid || !index.ready) {
-                return true;
-            }
-            // This is also how REINDEX has an old one. It stays as after a failed build, without the entries that it had so far.
-            let may_be_old = index.kind == IndexKind::Inverted
-                || crate::overlap::is_method(&index.method) && index.exclusion().is_none();
-            let stays = may_be_old && table.next_index_id < u16::MAX;
-            if stays {
-                (index.id, index.ready) = (table.next_index_id, false);
-                table.next_index_id += 1;
-            }
-            let fate = if stays {
-                "needs REINDEX"
-            } else {
-                "was left out"
-            };
-            notes.push(format!(
-                "Index \"{}\" was being built, and {fate}.",
-                index.name
-            ));
-            stays
-        });
+    // The copies that a job has finished become the partition's own.
+    if let Some(partition) = &mut table.partition
+        && let Some(parent) = catalog.table(partition.parent)
+    {
+        let is_unfinished = |oid| parent.indexes.iter().any(|it| it.oid == oid && !it.valid);
+        (partition.inherited).retain(|_, original| !is_unfinished(*original));
     }
+    // The index that one was to replace is whole.
+    (table.indexes).retain(|index| index.vector().is_none_or(|it| it.replaces.is_none()));
+    table.indexes.retain_mut(|index| {
+        if !index.becomes_primary && (index.valid || !index.ready) {
+            return true;
+        }
+        // This is also how REINDEX has an old one. It stays as after a failed build, without the entries that it had so far.
+        let may_be_old = index.kind == IndexKind::Inverted
+            || crate::overlap::is_method(&index.method) && index.exclusion().is_none();
+        let stays = may_be_old && table.partitioning.is_none() && table.next_index_id < u16::MAX;
+        if stays {
+            (index.id, index.ready) = (table.next_index_id, false);
+            table.next_index_id += 1;
+        }
+        let fate = if stays {
+            "needs REINDEX"
+        } else {
+            "was left out"
+        };
+        notes.push(format!(
+            "Index \"{}\" was being built, and {fate}.",
+            index.name
+        ));
+        stays
+    });
     for index in &mut table.indexes {
         if let IndexKind::Vector(vector) = &mut index.kind {
             vector.complete_since = None;

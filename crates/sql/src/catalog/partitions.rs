@@ -14,7 +14,7 @@ use super::Catalog;
 use super::descriptor::{IndexKey, ObjectId, Table};
 use crate::functions::hashes::partition_hash;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use types::{Datum, SqlType, key};
 
@@ -80,6 +80,9 @@ pub struct Partition {
     pub parent: ObjectId,
     /// Its indexes, checks, foreign keys and triggers that are copies, each with the parent's own.
     pub inherited: BTreeMap<ObjectId, ObjectId>,
+    /// Those of them that it had before, and that came to be copies of unfinished parts. They stay if the job for such a part fails.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub adopted: BTreeSet<ObjectId>,
 }
 
 /// The edge at a value.
@@ -197,6 +200,11 @@ impl Table {
     /// The parent's part of which this index, check, foreign key or trigger is a copy.
     pub fn original_of(&self, part: ObjectId) -> Option<ObjectId> {
         self.partition.as_ref()?.inherited.get(&part).copied()
+    }
+
+    /// See [`Partition::adopted`].
+    pub fn has_adopted(&self, part: ObjectId) -> bool {
+        (self.partition.as_ref()).is_some_and(|it| it.adopted.contains(&part))
     }
 
     /// Its copy of a part of its parent.

@@ -181,6 +181,10 @@ pub async fn rebuild_indexes(
 
 async fn rebuild_index(d: &mut DdlContext<'_>, table: Arc<Table>, at: usize) -> Result<()> {
     let index = &table.indexes[at];
+    if super::partition::job::has_index(d.catalog, &table, index) {
+        d.notice(format!("index \"{}\" is being built, skipping", index.name));
+        return Ok(());
+    }
     let is_large = online::is_for_job(d, &table).await?;
     let (kind, by_job) = match Rebuild::of(&table, index) {
         Some(Rebuild::Vector) => {

@@ -34,6 +34,9 @@ pub(super) async fn rewrite(
     d.lock_referencing(old).await?;
     let codec = TableCodec::new(Arc::clone(new))?;
     let mut rows = Rows::open(d, old).await?;
+    if let (None, Some(key)) = (&old.primary_key, &new.primary_key) {
+        rows = rows.shown(d.statement, key.oid);
+    }
     let ctx = d.row_context();
     let (xid, mut digest) = (d.xid(), RowsDigest::default());
     loop {

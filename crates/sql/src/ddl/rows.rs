@@ -11,6 +11,7 @@ use crate::catalog::store::span_of;
 use crate::context::{ReadView, StatementContext};
 use crate::dml::violations::duplicate;
 use crate::jobs::work::TableRead;
+use crate::session::progress::{Meter, Progress, Task};
 use crate::table_codec::{Access, TableCodec};
 use crate::waiting::settled;
 use std::collections::VecDeque;
@@ -31,6 +32,7 @@ pub(super) struct Rows {
     /// What is not read yet.
     spans: VecDeque<Span>,
     pub view: ReadView,
+    meter: Option<Meter>,
 }
 
 impl Rows {
@@ -41,7 +43,26 @@ impl Rows {
     pub fn in_view(view: ReadView, table: &Arc<Table>) -> Result<Self> {
         let codec = TableCodec::new(Arc::clone(table))?;
         let spans = codec.spans(Access::Primary).into_iter().collect();
-        Ok(Rows { codec, spans, view })
+        Ok(Rows {
+            codec,
+            spans,
+            view,
+            meter: None,
+        })
+    }
+
+    /// Shows in `pg_stat_progress_create_index` how far it is. `index`: 0 for a constraint.
+    pub fn shown(mut self, ctx: &StatementContext, index: ObjectId) -> Self {
+        let table = self.codec.table();
+        let data_id = table.data_id;
+        self.meter = Some(Meter::of(ctx, table.oid, Task::Build { index, data_id }));
+        self
+    }
+
+    fn show(&mut self, change: impl FnOnce(&mut Progress)) {
+        if let Some(meter) = &mut self.meter {
+            meter.update(change);
+        }
     }
 
     /// The next page; empty at the end.
@@ -56,6 +77,10 @@ impl Rows {
                 .view
                 .scan(span.clone(), false, PAGE_ROWS, PAGE_BYTES)
                 .await?;
+            self.show(|it| {
+                it.rows += page.rows.len() as u64;
+                it.bytes += page.rows.iter().map(|it| it.1.len() as u64).sum::<u64>();
+            });
             out.reserve(page.rows.len());
             for (key, value, _) in page.rows {
                 ctx.pace().await?;
@@ -222,7 +247,8 @@ pub(super) async fn build_index(
     table: &Arc<Table>,
     at: usize,
 ) -> Result<()> {
-    let mut rows = Rows::open(d, table).await?;
+    let rows = Rows::open(d, table).await?;
+    let mut rows = rows.shown(d.statement, table.indexes[at].oid);
     let mut page = rows.next(d.statement).await?;
     if page.is_empty() {
         return Ok(());
@@ -234,6 +260,7 @@ pub(super) async fn build_index(
         let mut read = TableRead::default();
         while !read.is_over {
             super::inverted::add_segment(d, &codec, at, &expressions, &mut read).await?;
+            rows.show(|it| (it.rows, it.bytes) = (read.rows, read.bytes));
         }
         return Ok(());
     }

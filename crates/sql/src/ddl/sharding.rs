@@ -48,9 +48,14 @@ pub(super) fn of_new_table(d: &mut DdlContext<'_>, table: &mut Table) -> Result<
     Ok(())
 }
 
+/// Whether its options ask for a sharding that needs a primary key.
+pub(super) fn waits_for_key(table: &Table) -> bool {
+    table.options.iter().any(is_spreading)
+}
+
 /// Of a table that has got a primary key. Returns whether its rows are spread in another way now.
 pub(super) fn after_new_key(table: &mut Table) -> Result<bool> {
-    if !table.options.iter().any(is_spreading) {
+    if !waits_for_key(table) {
         return Ok(false);
     }
     if table.is_by_row() {

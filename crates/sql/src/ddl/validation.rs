@@ -247,7 +247,7 @@ pub(super) async fn check_rows(
     let rule = Rule::of(d, table, constraint).await?;
     let spans = rule.spans(table);
     let view = d.newest_view_in(txn::ReadScope::Spans(&spans)).await?;
-    let mut rows = Rows::in_view(view, table)?;
+    let mut rows = Rows::in_view(view, table)?.shown(d.statement, 0);
     let mut page = rows.next(d.statement).await?;
     while !page.is_empty() {
         rule.check(d, table, &rows.view, &page).await?;

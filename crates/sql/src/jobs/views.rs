@@ -1,18 +1,13 @@
-//! `phantom.jobs`, and what PostgreSQL shows of builds: `pg_stat_progress_create_index`.
+//! `phantom.jobs`.
 
-use super::work::{BuildPhase, Change, IndexBuild, TableCopy, Work};
 use super::{Job, all};
 use crate::context::StatementContext;
 use crate::pg_catalog::VirtualTable;
-use crate::pg_catalog::definitions::RowBuilder;
-use crate::pg_catalog::value::{int4, oid, optional_text, text};
-use crate::statistics::store;
+use crate::pg_catalog::value::{optional_text, text};
 use types::{Datum, Result, Row, SqlType};
 
 const SCHEMA: &str = "phantom";
 const OID: u32 = 13_960;
-/// PostgreSQL counts what was read in blocks of so many bytes.
-const BLOCK_BYTES: u64 = 8192;
 
 /// The view as a table.
 pub fn tables() -> impl Iterator<Item = VirtualTable> {
@@ -41,7 +36,6 @@ pub fn tables() -> impl Iterator<Item = VirtualTable> {
 pub async fn rows_of(table: &VirtualTable, ctx: &StatementContext) -> Option<Result<Vec<Row>>> {
     match (table.schema, table.name) {
         (SCHEMA, "jobs") => Some(jobs(ctx).await),
-        ("pg_catalog", "pg_stat_progress_create_index") => Some(progress(ctx).await),
         _ => None,
     }
 }
@@ -76,86 +70,4 @@ fn shown(job: &Job, ctx: &StatementContext) -> Row {
             .map_or(Datum::Null, |end| Datum::TimestampTz(end.at_micros)),
         optional_text(failure.map(|failure| failure.message.as_str())),
     ]
-}
-
-async fn progress(ctx: &StatementContext) -> Result<Vec<Row>> {
-    let mut out = RowBuilder::new("pg_catalog", "pg_stat_progress_create_index")?;
-    let jobs = all(&ctx.view.shards).await?;
-    for job in jobs.iter().filter(|job| job.end.is_none()) {
-        let (table, index, command, phase, read) = match &job.work {
-            Work::Index(build) => {
-                let command = match build.concurrently {
-                    true => "CREATE INDEX CONCURRENTLY",
-                    false => "CREATE INDEX",
-                };
-                (
-                    build.table,
-                    build.index,
-                    command,
-                    phase(build),
-                    &build.rows.read,
-                )
-            }
-            Work::Copy(
-                copy @ TableCopy {
-                    change: Change::PrimaryKey { index, .. },
-                    ..
-                },
-            ) => (
-                copy.table,
-                *index,
-                "CREATE INDEX",
-                "building index",
-                copy.read(),
-            ),
-            // PostgreSQL shows these nowhere.
-            Work::Constraint(check) => {
-                let (command, phase) = ("VALIDATE CONSTRAINT", "scanning table");
-                (check.table, 0, command, phase, &check.read)
-            }
-            _ => continue,
-        };
-        let database = ctx.catalog.database(job.database);
-        let count = |count: u64| Datum::Int8(count as i64);
-        let analysed = store::analysed(&ctx.view.shards, read.data_id).await?;
-        let share = read.share_of(analysed.map(|it| it.rows as u64));
-        let all = |done: u64| match share {
-            0.0 => 0,
-            share => (done as f64 / share).round() as u64,
-        };
-        out.push(&[
-            ("pid", int4(job.pid as usize)),
-            ("datid", oid(job.database)),
-            (
-                "datname",
-                optional_text(database.map(|database| database.name.as_str())),
-            ),
-            ("relid", oid(table)),
-            ("index_relid", oid(index)),
-            ("command", text(command)),
-            ("phase", text(phase)),
-            ("lockers_total", count(0)),
-            ("lockers_done", count(0)),
-            ("current_locker_pid", Datum::Int8(0)),
-            ("blocks_total", count(all(read.bytes / BLOCK_BYTES))),
-            ("blocks_done", count(read.bytes / BLOCK_BYTES)),
-            ("tuples_total", count(all(read.rows))),
-            ("tuples_done", count(read.rows)),
-            ("partitions_total", count(0)),
-            ("partitions_done", count(0)),
-        ])?;
-    }
-    Ok(out.rows)
-}
-
-/// In PostgreSQL's words.
-fn phase(build: &IndexBuild) -> &'static str {
-    match build.phase {
-        BuildPhase::Training => "building index: performing k-means",
-        BuildPhase::Joining => "waiting for writers before build",
-        BuildPhase::Entries if build.rows.read.data_id == 0 => "initializing",
-        BuildPhase::Entries | BuildPhase::Definition => "building index",
-        BuildPhase::Writers => "waiting for writers before validation",
-        BuildPhase::Duplicates => "index validation: scanning index",
-    }
 }

@@ -1,8 +1,9 @@
 //! What jobs do, and how far they are. How it is done is in `ddl::online`.
 
-use crate::catalog::descriptor::{ObjectId, Table};
+use crate::catalog::descriptor::{Index, ObjectId, Table};
 use crate::catalog::sharding::Sharding;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use std::collections::BTreeMap;
 use std::time::Duration;
 use txn::kv::Key;
 
@@ -11,6 +12,7 @@ pub enum Work {
     Index(IndexBuild),
     Constraint(ConstraintCheck),
     Copy(TableCopy),
+    Tree(TreeBuild),
     Deletion(OldEntries),
     /// A standing job: all that becomes due in this partition of sagas (`sagas::runner`).
     Sagas(usize),
@@ -98,6 +100,31 @@ pub struct ConstraintCheck {
     pub read: TableRead,
 }
 
+/// An index or a constraint of a partitioned table, one partition after the other.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct TreeBuild {
+    pub table: ObjectId,
+    /// The table's index or constraint.
+    pub part: ObjectId,
+    /// It was added by the statement, and goes if the job fails.
+    pub added: bool,
+    /// The work on one partition.
+    pub current: Option<Box<Work>>,
+    /// For a primary key: the partitions whose rows have their new keys.
+    pub copied: BTreeMap<ObjectId, Copied>,
+    pub partitions: usize,
+    pub partitions_done: usize,
+}
+
+/// A [`TableCopy`] that has only its last step left.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Copied {
+    /// Of the table's successor.
+    pub data_id: u32,
+    /// The rows had their new keys already.
+    pub is_in_place: bool,
+}
+
 /// Entries of an index that is gone.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct OldEntries {
@@ -160,6 +187,23 @@ const MOST_QUIET_BATCHES: usize = 512;
 const STEP_TIME: Duration = Duration::from_millis(100);
 
 impl IndexBuild {
+    /// Of an index that is not valid yet.
+    pub fn of(table: ObjectId, index: &Index, concurrently: bool) -> Self {
+        IndexBuild {
+            table,
+            index: index.oid,
+            // The build of a vector index gives it another one itself.
+            index_id: index.vector().is_none().then_some(index.id),
+            concurrently,
+            primary_key: None,
+            phase: match index.vector() {
+                Some(_) => BuildPhase::Training,
+                None => BuildPhase::Entries,
+            },
+            rows: LockedRead::default(),
+        }
+    }
+
     /// Whether REINDEX has begun the index anew since.
     pub fn is_superseded(&self, table: &Table) -> bool {
         let mut own = table.indexes.iter().filter(|index| index.oid == self.index);
@@ -254,40 +298,98 @@ impl TableCopy {
         }
     }
 
+    /// `None`: there are rows left to copy.
+    pub fn copied(&self) -> Option<Copied> {
+        let is_in_place = self.in_place.as_ref().is_some_and(|read| read.is_over);
+        let data_id = self
+            .data_id
+            .filter(|_| is_in_place || self.rows.is_over())?;
+        Some(Copied {
+            data_id,
+            is_in_place,
+        })
+    }
+
     /// How far it has read the table.
     pub fn read(&self) -> &TableRead {
         self.in_place.as_ref().unwrap_or(&self.rows.read)
     }
 }
 
+impl ConstraintCheck {
+    pub fn new(table: ObjectId, constraint: ObjectId, added: bool) -> Self {
+        ConstraintCheck {
+            table,
+            constraint,
+            added,
+            read: TableRead::default(),
+        }
+    }
+}
+
+impl TreeBuild {
+    pub fn new(table: ObjectId, part: ObjectId, added: bool) -> Self {
+        TreeBuild {
+            table,
+            part,
+            added,
+            current: None,
+            copied: BTreeMap::new(),
+            partitions: 0,
+            partitions_done: 0,
+        }
+    }
+}
+
 impl Work {
+    /// The work on one partition, if there is one; else this.
+    pub fn current(&self) -> &Work {
+        match self {
+            Work::Tree(TreeBuild {
+                current: Some(work),
+                ..
+            }) => work,
+            work => work,
+        }
+    }
+
+    pub fn current_mut(&mut self) -> &mut Work {
+        match self {
+            Work::Tree(TreeBuild {
+                current: Some(work),
+                ..
+            }) => work,
+            work => work,
+        }
+    }
+
+    /// The table whose definition or rows its next step is about.
+    pub fn table(&self) -> Option<ObjectId> {
+        match self.current() {
+            Work::Index(build) => Some(build.table),
+            Work::Copy(copy) => Some(copy.table),
+            Work::Constraint(check) => Some(check.table),
+            Work::Tree(build) => Some(build.table),
+            _ => None,
+        }
+    }
+
     /// To be told how long each step took before its commit.
     pub fn pace(&mut self, taken: Duration) {
-        match self {
+        match self.current_mut() {
             Work::Index(build) => build.rows.pace(taken),
             Work::Copy(copy) => copy.rows.pace(taken),
-            Work::Constraint(_)
-            | Work::Deletion(_)
-            | Work::Sagas(_)
-            | Work::Backup
-            | Work::Subscription(_)
-            | Work::Cron(_)
-            | Work::Nothing => {}
+            _ => {}
         }
     }
 
     /// How far it has read a table.
     pub fn read(&self) -> Option<&TableRead> {
-        match self {
+        match self.current() {
             Work::Index(build) => Some(&build.rows.read),
             Work::Copy(copy) => Some(copy.read()),
             Work::Constraint(check) => Some(&check.read),
-            Work::Deletion(_)
-            | Work::Sagas(_)
-            | Work::Backup
-            | Work::Subscription(_)
-            | Work::Cron(_)
-            | Work::Nothing => None,
+            _ => None,
         }
     }
 }

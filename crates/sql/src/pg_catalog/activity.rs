@@ -5,6 +5,7 @@
 
 use super::VirtualTable;
 use super::definitions::{RowBuilder, definition};
+use super::progress;
 use super::relations::role_name;
 use super::value::*;
 use crate::access::roles::READ_ALL_STATS;
@@ -24,14 +25,18 @@ type Values = Vec<(&'static str, Datum)>;
 
 /// The rows of a virtual table that shows sessions; `None`: it shows something else.
 pub async fn rows_of(table: &VirtualTable, ctx: &StatementContext) -> Option<Result<Vec<Row>>> {
+    let (instance, _) = ctx.effects.session().ok()?;
     let rows = match table.name {
+        "pg_stat_progress_create_index" => {
+            return Some(progress::create_index(ctx, &instance.survey(false).await).await);
+        }
+        "pg_stat_progress_copy" => progress::copy,
         "pg_stat_activity" => pg_stat_activity,
         "pg_stat_ssl" => pg_stat_ssl,
         "pg_stat_replication" => pg_stat_replication,
         "pg_locks" => pg_locks,
         _ => return None,
     };
-    let (instance, _) = ctx.effects.session().ok()?;
     Some(rows(ctx, &instance.survey(table.name == "pg_locks").await))
 }
 

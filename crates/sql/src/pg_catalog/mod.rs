@@ -29,6 +29,7 @@ pub(crate) mod partition_constraints;
 pub mod partitions;
 pub(crate) mod policies;
 pub(crate) mod prepared_transactions;
+mod progress;
 mod references;
 pub mod relations;
 mod roles;

@@ -79,6 +79,9 @@ pub struct Activity {
     /// While it sends a change stream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stream: Option<Box<crate::streams::Progress>>,
+    /// While it copies, or builds within its own transaction.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub progress: Option<super::progress::Progress>,
 }
 
 impl Activity {

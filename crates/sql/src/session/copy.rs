@@ -5,6 +5,7 @@ use super::copy_encoding::Incoming;
 use super::copy_reader::{Reading, Record, RowReader, Step, place};
 use super::copy_skipped::Skipped;
 use super::prepared::Prepared;
+use super::progress::{Meter, Task};
 use crate::access::Privileges;
 use crate::access::policy::{Command, Rows};
 use crate::arrow_bridge::datum_at;
@@ -49,6 +50,7 @@ pub(super) struct CopyIn {
     writer: TableWriter,
     ctx: StatementContext,
     rows: u64,
+    meter: Meter,
     /// It counts as canceled unless it is told another outcome.
     pub(super) running: Option<super::watching::Running>,
 }
@@ -173,9 +175,18 @@ impl Session {
             writer,
             ctx,
             rows: 0,
+            meter: self.copy_meter(copy, table.oid),
             running: None,
             table,
         })
+    }
+
+    fn copy_meter(&self, copy: &CopyStatement, table: ObjectId) -> Meter {
+        let task = Task::Copy {
+            is_in: matches!(copy.direction, CopyDirection::In),
+            is_file: copy.file.is_some(),
+        };
+        Meter::new(Some(Arc::clone(&self.shared)), table, task)
     }
 
     /// PostgreSQL's conditions, so that a load that works here works there.
@@ -289,6 +300,8 @@ impl Session {
     /// `None`: no more data comes. Otherwise the last step may still be read when this returns.
     async fn write_data(&mut self, copy: &mut CopyIn, data: Option<Bytes>) -> Result<()> {
         let may_leave_step = data.is_some();
+        let bytes = data.as_ref().map_or(0, Bytes::len) as u64;
+        copy.meter.update(|it| it.bytes += bytes);
         let (mut reader, mut step) = copy.reading.take().ok_or_else(no_copy)?.await;
         let fed = reader.feed(data);
         step.error = step.error.or(fed.err());
@@ -371,6 +384,10 @@ impl Session {
             None => error,
         })?;
         copy.rows += result.affected;
+        copy.meter.update(|it| {
+            it.rows = copy.rows;
+            it.excluded += (lines.len() as u64).saturating_sub(result.affected);
+        });
         self.require_same_layout(vec![copy.table.oid], &copy.ctx)
     }
 
@@ -410,6 +427,7 @@ impl Session {
         copy: &CopyStatement,
     ) -> Result<(usize, BoxStream<'static, Result<CopyPiece>>)> {
         let encoding = self.copy_encoding(&copy.options)?;
+        let mut copied = 0;
         let set = match &copy.source {
             CopySource::Query(query) => {
                 let prepared = self.plan_copied_query(query, &copy.options.force_quote)?;
@@ -440,6 +458,7 @@ impl Session {
                 let query =
                     syntax::query(&format!("SELECT {} FROM {only}{from}", names.join(", ")))?;
                 let prepared = self.plan_copied_query(&query, &copy.options.force_quote)?;
+                copied = table.oid;
                 self.table_rows(prepared, table.oid).await?
             }
         };
@@ -454,7 +473,14 @@ impl Session {
                 .boxed(),
             None => data.boxed(),
         };
-        Ok((columns, data))
+        let mut meter = self.copy_meter(copy, copied);
+        let data = data.inspect_ok(move |piece| {
+            meter.update(|it| {
+                it.rows += piece.rows;
+                it.bytes += piece.data.len() as u64;
+            });
+        });
+        Ok((columns, data.boxed()))
     }
 
     /// The rows of a query of some columns of a table, as they are stored. A dump must hold every value, and DataFusion's batches

@@ -118,7 +118,7 @@ pub(crate) async fn work(weak: &Weak<Instance>, mut job: Job, canceled: &CancelT
             Ok(_) => return,
             Err(error) => tracing::debug!("job {} is not known: {error}", job.id),
         }
-        if let Work::Index(build) = &mut job.work {
+        if let Work::Index(build) = job.work.current_mut() {
             build.rows.disturb();
         }
     }
@@ -197,16 +197,9 @@ impl Session {
             None => online::step(d, work).await,
             Some(_) => online::abandon(d, work).await.map(|()| true),
         };
-        let table = match &job.work {
-            Work::Index(build) => Some(self.newest_table(build.table).await?),
-            Work::Constraint(check) => Some(self.newest_table(check.table).await?),
-            Work::Copy(copy) => Some(self.newest_table(copy.table).await?),
-            Work::Deletion(_)
-            | Work::Sagas(_)
-            | Work::Backup
-            | Work::Subscription(_)
-            | Work::Cron(_)
-            | Work::Nothing => None,
+        let table = match job.work.table() {
+            Some(table) => Some(self.newest_table(table).await?),
+            None => None,
         };
         // The expressions that a step evaluates are those of the table's owner.
         let owner = (table.as_ref()).map(|it| it.as_ref().map_or(PUBLIC, |table| table.owner));

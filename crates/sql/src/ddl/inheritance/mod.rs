@@ -158,6 +158,11 @@ async fn lock_parent(
     } else if child.inheritance.parents.contains(&parent.oid) {
         let message = format!("relation \"{name}\" would be inherited from more than once");
         return Err(Error::new(SqlState::DUPLICATE_TABLE, message));
+    } else if parent.indexes.iter().any(|it| it.becomes_primary) {
+        // Its columns become NOT NULL with the job's last step, which knows of no children.
+        let message = format!("table \"{name}\" is getting a primary key");
+        let hint = "Try again when ALTER TABLE has ended.";
+        return Err(Error::new(SqlState::OBJECT_IN_USE, message).hint(hint));
     } else {
         return Ok(parent);
     };

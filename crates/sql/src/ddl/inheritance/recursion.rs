@@ -10,7 +10,9 @@ use crate::ddl::alter_table::{current, settle};
 use crate::ddl::constraints::{Added, refuse_duplicate};
 use crate::ddl::names::ident;
 use crate::ddl::{DdlContext, alter_constraint, partition, rows, table_change};
-use sqlparser::ast::{AlterColumnOperation as OfColumn, AlterTableOperation as Operation};
+use sqlparser::ast::{
+    AlterColumnOperation as OfColumn, AlterTableOperation as Operation, TableConstraint,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use syntax::{ColumnChange, TableChange};
@@ -106,6 +108,10 @@ impl Reach {
             is_handed_down.then_some(Named::Check(name))
         };
         Some(match operation {
+            Operation::AddConstraint {
+                constraint: TableConstraint::Unique(_) | TableConstraint::ForeignKey(_),
+                ..
+            } => return None,
             Operation::AddColumn { .. } | Operation::AddConstraint { .. } => Reach::Gain,
             Operation::ValidateConstraint { name } => check(name).map(|_| Reach::Gain)?,
             Operation::DropConstraint { name, .. } => Reach::Loss(check(name)?),

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use types::{Error, Result, SqlState};
 
 /// The table with the change.
-fn changed(table: &Table, change: &Change) -> Result<Table> {
+pub(in crate::ddl) fn changed(table: &Table, change: &Change) -> Result<Table> {
     let mut next = table.clone();
     match change {
         Change::PrimaryKey { index, constraint } => {
@@ -69,34 +69,21 @@ pub(super) async fn step(d: &mut DdlContext<'_>, mut copy: TableCopy) -> Result<
         begin(d, &mut copy).await?;
         return Ok(Some(Work::Copy(copy)));
     };
-    let is_in_place = copy.in_place.as_ref().is_some_and(|read| read.is_over);
-    let is_over = is_in_place || copy.rows.is_over();
-    let table = match is_over {
-        true => d.lock_table(copy.table).await?,
-        false => hold(d, copy.table).await?,
+    let copied = copy.copied();
+    let table = match copied {
+        Some(_) => d.lock_table(copy.table).await?,
+        None => hold(d, copy.table).await?,
     };
-    let successor = table.successor.as_deref();
-    let Some(next) = successor.filter(|found| found.data_id == data_id) else {
+    let Some(successor) = successor_of(&table, data_id)? else {
         // The table was defined anew meanwhile.
         copy.data_id = None;
         return Ok(Some(Work::Copy(copy)));
     };
-    let successor = Successor::of(&table)?;
-    let successor = successor.ok_or_else(|| Error::internal("the successor is not there"))?;
-    if let Some(marks) = &successor.marks
-        && !bulk::is_vacant(&d.newest_view_of(&table).await?, marks.clone()).await?
-    {
+    if has_marks(d, &table, &successor).await? {
         return build_index_first(d, &copy).await.map(Some);
     }
-    if is_over {
-        d.lock_referencing(&table).await?;
-        if is_in_place {
-            return keep_rows(d, &table, &copy.change).await.map(|()| None);
-        }
-        let mut next = next.clone();
-        next.version = table.version + 1;
-        cleanup::mark(d.txn, table.data_id)?;
-        d.put(Descriptor::Table(next))?;
+    if let Some(copied) = copied {
+        switch(d, &table, &copy.change, copied.is_in_place).await?;
         return Ok(None);
     }
     let codec = TableCodec::new(Arc::clone(&table))?;
@@ -130,6 +117,52 @@ pub(super) async fn step(d: &mut DdlContext<'_>, mut copy: TableCopy) -> Result<
         }
     }
     Ok(Some(Work::Copy(copy)))
+}
+
+/// Whether the successor of a locked table, to which all rows were copied, can still take its place.
+pub(in crate::ddl) async fn is_whole(
+    d: &DdlContext<'_>,
+    table: &Arc<Table>,
+    data_id: u32,
+) -> Result<bool> {
+    match successor_of(table, data_id)? {
+        Some(successor) => Ok(!has_marks(d, table, &successor).await?),
+        None => Ok(false),
+    }
+}
+
+/// Puts that successor in its place.
+pub(in crate::ddl) async fn switch(
+    d: &mut DdlContext<'_>,
+    table: &Arc<Table>,
+    change: &Change,
+    is_in_place: bool,
+) -> Result<()> {
+    d.lock_referencing(table).await?;
+    if is_in_place {
+        return keep_rows(d, table, change).await;
+    }
+    let next = table.successor.as_deref().cloned();
+    let mut next = next.ok_or_else(|| Error::internal("the successor is not there"))?;
+    next.version = table.version + 1;
+    cleanup::mark(d.txn, table.data_id)?;
+    d.put(Descriptor::Table(next))
+}
+
+/// `None`: the table has none with this data id.
+fn successor_of(table: &Arc<Table>, data_id: u32) -> Result<Option<Successor>> {
+    match (table.successor.as_ref()).is_some_and(|it| it.data_id == data_id) {
+        true => Successor::of(table),
+        false => Ok(None),
+    }
+}
+
+/// Whether a writer has spoilt the quick way to a primary key.
+async fn has_marks(d: &DdlContext<'_>, table: &Arc<Table>, successor: &Successor) -> Result<bool> {
+    match &successor.marks {
+        Some(marks) => Ok(!bulk::is_vacant(&d.newest_view_of(table).await?, marks.clone()).await?),
+        None => Ok(false),
+    }
 }
 
 /// Gives the table its primary key where it is. The successor goes, without any row.

@@ -20,7 +20,8 @@
 //! writer's (23505 for the writer) or one that the job reads (the build fails). A writer removes a unique entry only if it is
 //! that of its own row (`dml::writer`), for another row may have got the key before the job came to its own.
 //!
-//! A new primary key, or another way to spread rows over shards, is another place for every row: `copy`, `bulk`.
+//! A new primary key, or another way to spread rows over shards, is another place for every row: `copy`, `bulk`. The partitions of a table
+//! take these ways one after the other: `partition::job`.
 //!
 //! A constraint is there for all writers in the same way, as NOT VALID ones are, and the job looks at the rows from before. A
 //! page of them and the rows that they refer to are read at one snapshot: what is missing then, is missing.
@@ -32,7 +33,7 @@
 
 mod bulk;
 mod check;
-mod copy;
+pub(super) mod copy;
 mod index;
 mod reading;
 pub(crate) mod vectors;
@@ -51,7 +52,7 @@ use types::{Error, Result};
 
 /// Whether a definition leaves the rows of this table, which it has locked, to a job.
 pub(super) async fn is_for_job(d: &DdlContext<'_>, table: &Arc<Table>) -> Result<bool> {
-    Ok(d.jobs.is_some() && rows::is_large(d, table).await?)
+    Ok(d.jobs.is_some() && table.partitioning.is_none() && rows::is_large(d, table).await?)
 }
 
 /// Adds a constraint to a table that [`is_for_job`], so that it holds for writers from now on, and for all rows once the job is
@@ -87,11 +88,26 @@ pub(super) async fn add_constraint(
 
 /// A primary key begins as a unique index. The rows get new keys once that is complete, or at once if `bulk` succeeds.
 async fn add_primary_key(d: &mut DdlContext<'_>, old: &Table, mut changed: Table) -> Result<()> {
+    let (index, constraint) = key_as_index(old, &mut changed)?;
+    let table = d.put_table(changed)?;
+    let work = match table.is_by_row() {
+        // The quick way would not see equal keys in two regions.
+        true => index_for_key(table.oid, index, constraint),
+        false => Work::Copy(TableCopy::new(
+            table.oid,
+            Change::PrimaryKey { index, constraint },
+        )),
+    };
+    begin(d, alter_command(&table), work).await
+}
+
+/// Turns the primary key that `changed` has got into the index that is to become it. Returns the object ids of both.
+pub(super) fn key_as_index(old: &Table, changed: &mut Table) -> Result<(ObjectId, ObjectId)> {
     let Some(key) = changed.primary_key.take() else {
         return Err(Error::internal("the primary key is not there"));
     };
     changed.columns.clone_from(&old.columns);
-    let id = take_index_id(&mut changed)?;
+    let id = take_index_id(changed)?;
     let column = |position: &usize| IndexColumn {
         key: IndexKey::Column(*position),
         descending: false,
@@ -116,17 +132,7 @@ async fn add_primary_key(d: &mut DdlContext<'_>, old: &Table, mut changed: Table
         include: Vec::new(),
         comment: None,
     });
-    let table = d.put_table(changed)?;
-    let (index, constraint) = (key.oid, key.constraint_oid);
-    let work = match table.is_by_row() {
-        // The quick way would not see equal keys in two regions.
-        true => index_for_key(table.oid, index, constraint),
-        false => Work::Copy(TableCopy::new(
-            table.oid,
-            Change::PrimaryKey { index, constraint },
-        )),
-    };
-    begin(d, format!("ALTER TABLE {}", table.name), work).await
+    Ok((key.oid, key.constraint_oid))
 }
 
 /// The build of the unique index that is to become a primary key.
@@ -149,14 +155,8 @@ pub(super) async fn check_constraint(
     constraint: ObjectId,
     added: bool,
 ) -> Result<()> {
-    let check = ConstraintCheck {
-        table: table.oid,
-        constraint,
-        added,
-        read: TableRead::default(),
-    };
-    let command = format!("ALTER TABLE {}", table.name);
-    begin(d, command, Work::Constraint(check)).await
+    let check = ConstraintCheck::new(table.oid, constraint, added);
+    begin(d, alter_command(table), Work::Constraint(check)).await
 }
 
 /// Has the entries of an index that is not valid yet written by a job.
@@ -167,25 +167,22 @@ pub(super) async fn build_index(
     concurrently: bool,
 ) -> Result<()> {
     let index = &table.indexes[at];
-    let command = match (index.constraint_oid, concurrently) {
-        (Some(_), _) => format!("ALTER TABLE {}", table.name),
+    let build = IndexBuild::of(table.oid, index, concurrently);
+    let command = index_command(table, index, concurrently);
+    begin(d, command, Work::Index(build)).await
+}
+
+/// What `phantom.jobs` shows of the statement.
+pub(super) fn index_command(table: &Table, index: &Index, concurrently: bool) -> String {
+    match (index.constraint_oid, concurrently) {
+        (Some(_), _) => alter_command(table),
         (None, true) => format!("CREATE INDEX CONCURRENTLY {}", index.name),
         (None, false) => format!("CREATE INDEX {}", index.name),
-    };
-    let build = IndexBuild {
-        table: table.oid,
-        index: index.oid,
-        // The build of a vector index gives it another one itself.
-        index_id: index.vector().is_none().then_some(index.id),
-        concurrently,
-        primary_key: None,
-        phase: match index.vector() {
-            Some(_) => BuildPhase::Training,
-            None => BuildPhase::Entries,
-        },
-        rows: LockedRead::default(),
-    };
-    begin(d, command, Work::Index(build)).await
+    }
+}
+
+pub(super) fn alter_command(table: &Table) -> String {
+    format!("ALTER TABLE {}", table.name)
 }
 
 /// Has the rows of a table spread over shards in another way by a job.
@@ -196,11 +193,11 @@ pub(super) async fn spread(
 ) -> Result<()> {
     copy::refuse_second(table)?;
     let copy = TableCopy::new(table.oid, Change::Sharding(sharding));
-    begin(d, format!("ALTER TABLE {}", table.name), Work::Copy(copy)).await
+    begin(d, alter_command(table), Work::Copy(copy)).await
 }
 
 /// Wants a job of this instance, which the statement waits for once its transaction has committed.
-async fn begin(d: &mut DdlContext<'_>, command: String, work: Work) -> Result<()> {
+pub(super) async fn begin(d: &mut DdlContext<'_>, command: String, work: Work) -> Result<()> {
     let job = new_job(d, command, work, 1).await?;
     jobs::write(d.txn, &job)?;
     if let Some(jobs) = &mut d.jobs {
@@ -249,6 +246,7 @@ pub(crate) async fn step(d: &mut DdlContext<'_>, work: &mut Work) -> Result<bool
         Work::Index(build) => index::step(d, build.clone()).await?,
         Work::Copy(copy) => copy::step(d, copy.clone()).await?,
         Work::Constraint(check) => return check::step(d, check).await,
+        Work::Tree(build) => return super::partition::job::step(d, build).await,
         Work::Deletion(entries) => return index::delete_entries(d, entries).await,
         Work::Sagas(_) | Work::Backup | Work::Subscription(_) | Work::Cron(_) | Work::Nothing => {
             None
@@ -268,6 +266,7 @@ pub(crate) async fn abandon(d: &mut DdlContext<'_>, work: &Work) -> Result<()> {
         Work::Index(build) => build.table,
         Work::Constraint(check) if check.added => check.table,
         Work::Copy(copy) => return abandon_copy(d, copy).await,
+        Work::Tree(build) => return super::partition::job::abandon(d, build).await,
         Work::Constraint(_)
         | Work::Deletion(_)
         | Work::Sagas(_)
@@ -310,6 +309,7 @@ pub(crate) async fn abandon(d: &mut DdlContext<'_>, work: &Work) -> Result<()> {
             keys.retain(|known| known.oid != check.constraint);
         }
         Work::Copy(_)
+        | Work::Tree(_)
         | Work::Deletion(_)
         | Work::Sagas(_)
         | Work::Backup

@@ -216,7 +216,7 @@ fn training(table: &Table, index: &Index) -> Work {
 async fn has_job(shards: &Arc<dyn Shards>, table: ObjectId) -> Result<bool> {
     let jobs = jobs::all(shards).await?;
     let mut running = jobs.iter().filter(|job| job.end.is_none());
-    Ok(running.any(|job| match &job.work {
+    Ok(running.any(|job| match job.work.current() {
         Work::Index(build) => build.table == table,
         Work::Copy(copy) => copy.table == table,
         _ => false,

@@ -1,6 +1,6 @@
 //! ATTACH PARTITION and DETACH PARTITION.
 
-use super::{bounds, copies, invalid, lock_tree, owned_table, parts, stray_rows};
+use super::{bounds, copies, invalid, job, lock_tree, owned_table, parts, stray_rows};
 use crate::catalog::descriptor::*;
 use crate::catalog::partitions::Partition;
 use crate::ddl::alter_table::current;
@@ -86,6 +86,7 @@ pub(super) async fn attach(
     table.partition = Some(Partition {
         parent: parent.oid,
         inherited: Default::default(),
+        adopted: Default::default(),
     });
     d.put_table(table)?;
     let parent = d.put_table(parent)?;
@@ -117,7 +118,8 @@ pub(in crate::ddl) async fn detach(
         ));
     }
     let table = lock_tree(d, oid).await?.swap_remove(0);
-    let mut changed = Table::clone(&table);
+    job::leave(d, &table).await?;
+    let mut changed = Table::clone(&*current(d, oid)?);
     changed
         .triggers
         .retain(|it| table.original_of(it.oid).is_none());

@@ -1,6 +1,6 @@
 //! Changes of columns, which a partitioned table and its partitions undergo together.
 
-use super::{key_columns, lock_tree, parts};
+use super::{job, key_columns, lock_tree, parts};
 use crate::catalog::descriptor::*;
 use crate::catalog::inheritance::Part;
 use crate::ddl::alter_constraint::validate_constraint;
@@ -26,7 +26,6 @@ pub(in crate::ddl) async fn alter(
     if table.partitioning.is_none() {
         return table_change::apply(d, table, change).await;
     }
-    d.jobs = None;
     // These lock the partitions that they concern, and leave the others to their writers.
     if matches!(change, TableChange::Attach(..) | TableChange::Detach { .. }) {
         return table_change::apply(d, table, change).await;
@@ -38,6 +37,13 @@ pub(in crate::ddl) async fn alter(
             let message = "constraint must be validated on child tables too";
             return Err(Error::new(SqlState::INVALID_TABLE_DEFINITION, message));
         }
+        let open = parts::of(table).find(|it| it.is_not_valid() && it.name() == name);
+        if let Some(open) = open.filter(|it| it.is_unfinished())
+            && job::is_for_job(d, table).await?
+        {
+            return job::validate(d, table, open.oid()).await;
+        }
+        d.jobs = None;
         return validate(d, table, &name).await;
     }
     let tree = lock_tree(d, table.oid).await?;

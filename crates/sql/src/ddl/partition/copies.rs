@@ -1,7 +1,7 @@
 //! Keeping the partitions' copies of indexes, constraints and triggers in step with their parent.
 
 use super::parts::{self, Inheritable};
-use super::{invalid, lock_tree};
+use super::{invalid, job, lock_tree};
 use crate::catalog::descriptor::*;
 use crate::catalog::routines::Trigger;
 use crate::catalog::store::NameKind;
@@ -52,9 +52,14 @@ pub(in crate::ddl) async fn follow(
             // No rows are read before all writers are out: the statement may have to give way to one.
             lock_tree(d, *oid).await?;
         }
+        if let ([part], Some(_)) = (&wanted[..], &table.partitioning) {
+            job::add(d, old, *part).await?;
+        }
+        let (table, jobs) = (current(d, *oid)?, d.jobs.take());
         for partition in table.partitions() {
             inherit(d, &table, partition, &wanted).await?;
         }
+        d.jobs = jobs;
     }
     Ok(())
 }
@@ -87,7 +92,8 @@ pub(super) async fn inherit(
             Some(own) => own.oid(),
             None => copy(d, parent, part, &table).await?,
         };
-        link(d, oid, own, Some(part.oid()))?;
+        let adopted = fitting.is_some() && part.is_unfinished();
+        link(d, oid, own, Some((part.oid(), adopted)))?;
         renew(d, parent, part, oid, own).await?;
         added.push(own);
     }
@@ -130,7 +136,7 @@ pub(in crate::ddl) async fn attach_index(
         ),
         (_, Some(_)) => format!("Index \"{name}\" is already attached to another index."),
         _ if original.is_served_by(&parent, copy, &table) => {
-            return link(d, table.oid, own, Some(index));
+            return link(d, table.oid, own, Some((index, false)));
         }
         _ => return Err(invalid(message).detail("The index definitions do not match.")),
     };
@@ -191,21 +197,26 @@ fn refuse_loss(catalog: &Catalog, old: &Table, table: &Table) -> Result<()> {
     Ok(())
 }
 
-fn link(
+/// `original`: with whether the table has adopted it (`Partition::adopted`).
+pub(super) fn link(
     d: &mut DdlContext<'_>,
     table: ObjectId,
     own: ObjectId,
-    original: Option<ObjectId>,
+    original: Option<(ObjectId, bool)>,
 ) -> Result<()> {
     let mut changed = Table::clone(&*current(d, table)?);
     if let Some(partition) = &mut changed.partition {
         partition.inherited.remove(&own);
-        partition.inherited.extend(original.map(|it| (own, it)));
+        partition.adopted.remove(&own);
+        if let Some((original, adopted)) = original {
+            partition.inherited.insert(own, original);
+            partition.adopted.extend(adopted.then_some(own));
+        }
     }
     d.put_table(changed).map(std::mem::drop)
 }
 
-async fn remove(d: &mut DdlContext<'_>, oid: ObjectId, own: ObjectId) -> Result<()> {
+pub(super) async fn remove(d: &mut DdlContext<'_>, oid: ObjectId, own: ObjectId) -> Result<()> {
     let (table, cascade) = (current(d, oid)?, d.cascades);
     match parts::find(&table, own) {
         None => {}
@@ -323,7 +334,8 @@ async fn copy(
         Inheritable::Index(index) => {
             let mut index = copy_index(d, parent, index, &mut changed, oid).await?;
             crate::ddl::vector_index::train(d, table, &mut index).await?;
-            let added = index.ready.then_some(Added::Index(changed.indexes.len()));
+            // The copy of an unfinished one is left to its job.
+            let added = (index.is_usable()).then_some(Added::Index(changed.indexes.len()));
             changed.indexes.push(index);
             added
         }
@@ -407,12 +419,15 @@ async fn copy_index(
                 &Default::default(),
             )
         }
-        Some(_) if copy.tuning.is_primary => {
-            constraints::primary_columns(
-                table,
-                &Vec::from_iter(names.into_iter().map(String::from)),
-            )?;
-            copy.constraint_oid = Some(d.object_id_in(table.schema).await?);
+        constraint if copy.tuning.is_primary || copy.becomes_primary => {
+            let names = Vec::from_iter(names.into_iter().map(String::from));
+            if constraint.is_some() {
+                constraints::primary_columns(table, &names)?;
+                copy.constraint_oid = Some(d.object_id_in(table.schema).await?);
+            } else {
+                // Only refuses a second key: the columns become NOT NULL with the job's last step.
+                constraints::primary_columns(&mut table.clone(), &names)?;
+            }
             choose_relation_name(
                 d,
                 table.schema,

@@ -4,14 +4,16 @@
 //! - `columns` repeats a change of a column in all partitions.
 //! - `copies` runs after each definition. It gives partitions the indexes, constraints and triggers that their parent has got,
 //!   and takes away those that it has lost. The code for those parts therefore knows nothing of partitions.
+//! - `job` builds and checks those copies while others write, where a statement is a transaction of its own and there are many rows.
 //!
-//! All of it is done by the statement's transaction, which locks the tables and keeps their writers out, but for the parent of an ATTACH
+//! All else is done by the statement's transaction, which locks the tables and keeps their writers out, but for the parent of an ATTACH
 //! and for VALIDATE CONSTRAINT.
 
 mod attach;
 mod bounds;
 mod columns;
 mod copies;
+pub(super) mod job;
 mod parts;
 mod stray_rows;
 

@@ -47,6 +47,16 @@ impl<'t> Inheritable<'t> {
         }
     }
 
+    /// Whether the rows from before it have yet to be indexed or checked.
+    pub fn is_unfinished(self) -> bool {
+        match self {
+            Inheritable::Index(it) => !it.valid || it.becomes_primary,
+            Inheritable::Check(it) => it.not_valid && !it.not_enforced,
+            Inheritable::ForeignKey(it) => it.not_valid && !it.not_enforced,
+            Inheritable::PrimaryKey(_) | Inheritable::Trigger(_) => false,
+        }
+    }
+
     pub fn name(self) -> &'t str {
         self.identity().1
     }
@@ -100,6 +110,7 @@ impl<'t> Inheritable<'t> {
                     )
                 };
                 own.valid
+                    && !(own.becomes_primary || wanted.becomes_primary)
                     && traits(wanted) == traits(own)
                     && (&wanted.method, &wanted.tuning.classes)
                         == (&own.method, &own.tuning.classes)
