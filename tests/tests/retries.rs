@@ -235,7 +235,11 @@ async fn what_the_client_may_have_acted_on_is_not_run_again() {
     world.client.ok("SELECT nextval('s')").await;
     for (before, failing) in [
         ("BEGIN; UPDATE t SET a = 5", "COMMIT"),
-        ("BEGIN; UPDATE t SET a = 5; SET LOCAL app.x = 1", "COMMIT"),
+        ("BEGIN", "UPDATE t SET a = 5; SET LOCAL app.x = 1; COMMIT"),
+        (
+            "",
+            "DO $$BEGIN EXECUTE 'PREPARE p AS SELECT 1'; UPDATE t SET a = 5; END$$",
+        ),
         ("BEGIN; SELECT a FROM t", "UPDATE t SET a = 5; COMMIT"),
         ("", "UPDATE t SET a = 5 RETURNING a; UPDATE t SET a = 6"),
         ("BEGIN", "UPDATE t SET a = 5; SAVEPOINT s; COMMIT"),
@@ -251,6 +255,38 @@ async fn what_the_client_may_have_acted_on_is_not_run_again() {
         assert_eq!(world.client.session.status(), TransactionStatus::Idle);
         assert_eq!(world.client.ok("SELECT * FROM t").await, ["1|0"]);
     }
+    world.end().await;
+}
+
+#[tokio::test]
+async fn a_second_run_does_not_see_what_the_first_has_drawn() {
+    let mut world = World::new(false).await;
+    world
+        .client
+        .ok("CREATE SEQUENCE s; CREATE SEQUENCE r")
+        .await;
+    world.client.ok("SELECT nextval('r'), nextval('s')").await;
+    world.refuse_commits(1);
+    let both = "UPDATE t SET a = 10 * currval('s') + lastval(); INSERT INTO t VALUES (nextval('s'), nextval('r'))";
+    world.client.ok(both).await;
+    assert_eq!(
+        world.client.ok("TABLE t ORDER BY id").await,
+        ["1|11", "3|3"]
+    );
+    world.end().await;
+}
+
+#[tokio::test]
+async fn savepoints_outlast_a_time_limit_between_two_runs() {
+    let mut world = World::new(false).await;
+    world.client.ok("BEGIN; SAVEPOINT s").await;
+    world.client.ok("SET LOCAL statement_timeout = 100").await;
+    world.moving.locks.store(u32::MAX, Ordering::SeqCst);
+    assert_eq!(world.client.fails("UPDATE t SET a = 6").await, "57014");
+    world.moving.locks.store(0, Ordering::SeqCst);
+    let again = "ROLLBACK TO s; UPDATE t SET a = 7; COMMIT";
+    world.client.ok(again).await;
+    assert_eq!(world.value().await, ["7"]);
     world.end().await;
 }
 

@@ -121,6 +121,7 @@ impl Session {
 
     /// The client has all answers.
     pub fn note_idle(&mut self) {
+        self.note_client_waits();
         self.end_turn();
         self.end_traces();
         if let Some(active) = &mut self.active {

@@ -224,6 +224,7 @@ impl Session {
     pub(super) fn run_close(&mut self, name: Option<&str>) -> Result<&'static str> {
         match name {
             None => {
+                self.note_unrepeatable();
                 self.cursors.clear();
                 self.portals.undo_to(0);
                 Ok("CLOSE CURSOR ALL")
@@ -233,7 +234,12 @@ impl Session {
                 Ok("CLOSE CURSOR")
             }
             Some(name) => match self.cursors.remove(name) {
-                Some(_) => Ok("CLOSE CURSOR"),
+                Some(cursor) => {
+                    if cursor.is_held() {
+                        self.note_unrepeatable();
+                    }
+                    Ok("CLOSE CURSOR")
+                }
                 None => Err(no_cursor(name)),
             },
         }

@@ -12,7 +12,7 @@
 //!
 //! # What it does not do
 //! REPEATABLE READ is left out: its 40001 for a concurrent update is PostgreSQL's, which programs expect there. So are changes that
-//! call routines or fire triggers, once they have ended, since those may have told the client something.
+//! call routines or fire triggers, once they have ended, since those may have told the client something; and changes after `setseed`.
 
 use super::Session;
 use super::prepared::{Plan, Prepared};
@@ -20,6 +20,7 @@ use super::retry::Place;
 use super::transaction::BlockState;
 use crate::response::{Response, TransactionStatus};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use syntax::{Isolation, Statement};
 use types::{Datum, Result};
 
@@ -29,9 +30,10 @@ const MAX_BYTES: usize = 32 << 10;
 /// See the module.
 #[derive(Default)]
 pub(super) struct Replay {
-    statements: Vec<Done>,
+    /// BEGIN, SET and SAVEPOINT.
+    opening: Vec<Arc<Prepared>>,
+    changes: Vec<Done>,
     bytes: usize,
-    has_changes: bool,
 }
 
 struct Done {
@@ -53,28 +55,39 @@ impl Replay {
         let Response::Complete(tag) = response else {
             return None;
         };
-        let is_change = matches!(prepared.plan, Plan::Change(_) | Plan::With(_));
-        let can_repeat = match prepared.statement {
-            Statement::Begin(..) => self.statements.is_empty(),
-            // A client that goes back to it would count on changes that a failed second run has not made.
-            Statement::Savepoint(_) => !self.has_changes,
-            Statement::Set { .. } | Statement::SetTransaction { .. } => true,
-            _ => is_change && !prepared.calls.needs_session,
+        let opens = match prepared.statement {
+            Statement::Begin(..) => self.opening.is_empty(),
+            Statement::Savepoint(_) | Statement::Set { .. } | Statement::SetTransaction { .. } => {
+                true
+            }
+            _ => false,
         };
-        self.has_changes |= is_change;
-        if !can_repeat || self.has_changes && place.last {
-            return None;
-        }
-        self.bytes += prepared.text.len() + params.iter().map(Datum::memory_size).sum::<usize>();
-        (self.bytes <= MAX_BYTES).then(|| {
-            self.statements.push(Done {
+        let is_change = matches!(prepared.plan, Plan::Change(_) | Plan::With(_));
+        if opens && self.changes.is_empty() {
+            self.count(prepared, params)?;
+            self.opening.push(Arc::clone(prepared));
+        } else if is_change && !place.last && !prepared.calls.needs_session {
+            self.count(prepared, params)?;
+            self.changes.push(Done {
                 prepared: Arc::clone(prepared),
                 params: params.to_vec(),
                 place,
                 tag: tag.clone(),
             });
-            self
-        })
+        } else {
+            return None;
+        }
+        Some(self)
+    }
+
+    pub fn has_changes(&self) -> bool {
+        !self.changes.is_empty()
+    }
+
+    /// `None`: it is too much.
+    fn count(&mut self, prepared: &Prepared, params: &[Datum]) -> Option<()> {
+        self.bytes += prepared.text.len() + params.iter().map(Datum::memory_size).sum::<usize>();
+        (self.bytes <= MAX_BYTES).then_some(())
     }
 }
 
@@ -82,6 +95,8 @@ impl Session {
     /// Before a statement: what has to be run again if it fails with 40001. `None`: that is not possible.
     pub(super) fn take_replay(&mut self) -> Option<Replay> {
         let Some(active) = &mut self.active else {
+            // Those values were drawn by the transaction before.
+            self.shared.has_drawn.store(false, Relaxed);
             return Some(Replay::default());
         };
         let replay = active.replay.take()?;
@@ -92,16 +107,25 @@ impl Session {
             .then_some(replay)
     }
 
-    /// Sync or Flush: the client waits for its answers, and may act on them.
+    /// Sync, Flush or the end of a query: the client waits for its answers, and may act on them.
     pub(super) fn note_client_waits(&mut self) {
         if let Some(active) = &mut self.active {
-            active.replay.take_if(|it| it.has_changes);
+            active.replay.take_if(|it| it.has_changes());
         }
     }
 
-    /// Runs the statements again, in a session without a transaction. `false`: one has ended otherwise than before.
-    pub(super) async fn replay(&mut self, replay: &Replay) -> Result<bool> {
-        for done in &replay.statements {
+    /// Opens the transaction again, in a session without one. No cancel request or time limit ends this: the client counts on its
+    /// savepoints also after an error.
+    pub(super) async fn open_again(&mut self, replay: &Replay) -> Result<()> {
+        for prepared in &replay.opening {
+            self.dispatch(Arc::clone(prepared), &[]).await?;
+        }
+        Ok(())
+    }
+
+    /// Makes its changes again. `false`: one has ended otherwise than before.
+    pub(super) async fn change_again(&mut self, replay: &Replay) -> Result<bool> {
+        for done in &replay.changes {
             let prepared = Arc::clone(&done.prepared);
             match self
                 .execute_once(prepared, &done.params, done.place)

@@ -18,7 +18,8 @@
 //! - CALL and DO once they have committed.
 //! - Statements that have failed to move a slot, sent a message that is not transactional, called dblink, or written a file
 //!   or a foreign table.
-//! - Statements that have taken or released an advisory lock of the session, or moved a cursor that is held.
+//! - Statements that have taken or released an advisory lock of the session, set a sequence, moved or closed a cursor that is held, or
+//!   prepared or deallocated a statement.
 //! - COPY FROM STDIN once its data has begun to come.
 
 use super::Session;
@@ -109,11 +110,18 @@ impl Session {
             && !self.shared.is_unrepeatable.load(Relaxed)
         {
             active.replay = replay.with(&prepared, params, place, response);
+            // Only the seed from before the failed statement is kept.
+            (active.replay).take_if(|it| it.has_changes() && seeded.is_some());
         }
         self.fix_lasting_snapshot(&prepared).await;
         self.note_answer(&answer, thread_nanos);
         self.end_watch(begun, &prepared, text, &mut answer);
         answer.inspect_err(|_| self.fail())
+    }
+
+    /// The running statement has done what no rollback undoes.
+    pub(super) fn note_unrepeatable(&self) {
+        self.shared.is_unrepeatable.store(true, Relaxed);
     }
 
     /// Whether the failed transaction had no effect, and another one may stand in for it.
@@ -135,11 +143,14 @@ impl Session {
         let status = self.status();
         let error = loop {
             self.end_attempt();
+            if self.open_again(replay).await.is_err() {
+                break failed;
+            }
             if let Err(canceled) = self.rest_before(*retries).await {
                 break canceled;
             }
             *retries += 1;
-            match self.replay(replay).await {
+            match self.change_again(replay).await {
                 Ok(true) => return Ok(()),
                 Err(error) if self.may_start_over(&error, *retries) => {}
                 Err(error) if error.state == SqlState::QUERY_CANCELED => break error,
@@ -156,6 +167,7 @@ impl Session {
         if let Some(mut active) = self.active.take() {
             active.txn.rollback();
         }
+        self.shared.forget_drawn();
         let portals = std::mem::take(&mut self.portals);
         self.after_transaction(false);
         self.portals = portals;

@@ -1,6 +1,6 @@
 //! What a session knows of sequences, and how it comes by their values.
 
-use super::shared::Effects;
+use super::shared::{Effects, SessionShared};
 use crate::catalog::descriptor::{ObjectId, Sequence};
 use crate::catalog::sequences::LOG_AHEAD;
 use crate::catalog::sequences::batches::{Batch, Request};
@@ -18,10 +18,19 @@ const FIRST_BATCH_VALUES: usize = 16;
 pub(super) struct SequenceValues {
     pub current: BTreeMap<ObjectId, i64>,
     pub last: Option<ObjectId>,
-    /// How many values the transaction has drawn of each.
-    drawn: BTreeMap<ObjectId, usize>,
+    /// Of those that the transaction has drawn from.
+    drawn: BTreeMap<ObjectId, Drawn>,
+    /// What `last` was before that.
+    last_before: Option<ObjectId>,
     /// The last batch of each.
     batches: BTreeMap<ObjectId, Held>,
+}
+
+#[derive(Default)]
+struct Drawn {
+    values: usize,
+    /// What `current` had before.
+    before: Option<i64>,
 }
 
 struct Held {
@@ -96,7 +105,7 @@ impl Effects {
             instance.sequences.take_reserved(sequence, most)
         };
         known.current.insert(oid, *values.last()?);
-        *known.drawn.entry(oid).or_default() += values.len();
+        known.drawn.entry(oid).or_default().values += values.len();
         Some(values)
     }
 
@@ -141,12 +150,33 @@ impl Effects {
     /// Counts a value. Returns how many more to expect: a transaction that has drawn many, one by one as its triggers do, may draw
     /// half as many again.
     fn count_drawn(&self, sequence: ObjectId) -> usize {
-        let drawn = &mut self.shared.sequences.lock().drawn;
+        let known = &mut *self.shared.sequences.lock();
         if !self.shared.has_drawn.swap(true, Ordering::Relaxed) {
-            drawn.clear();
+            known.drawn.clear();
+            known.last_before = known.last;
         }
-        let drawn = drawn.entry(sequence).or_default();
-        *drawn += 1;
-        drawn.saturating_sub(LOG_AHEAD as usize) / 2
+        let drawn = known.drawn.entry(sequence).or_insert_with(|| Drawn {
+            values: 0,
+            before: known.current.get(&sequence).copied(),
+        });
+        drawn.values += 1;
+        drawn.values.saturating_sub(LOG_AHEAD as usize) / 2
+    }
+}
+
+impl SessionShared {
+    /// For a transaction that runs again: `currval` and `lastval` must not give what only its first run has drawn.
+    pub(super) fn forget_drawn(&self) {
+        if !self.has_drawn.swap(false, Ordering::Relaxed) {
+            return;
+        }
+        let known = &mut *self.sequences.lock();
+        known.last = known.last_before;
+        for (sequence, drawn) in std::mem::take(&mut known.drawn) {
+            match drawn.before {
+                Some(value) => known.current.insert(sequence, value),
+                None => known.current.remove(&sequence),
+            };
+        }
     }
 }

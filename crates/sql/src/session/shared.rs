@@ -274,7 +274,11 @@ impl SessionEffects for Effects {
         let set = self.shared.instance().and_then(|instance| {
             let descriptor = self.catalog.sequence(sequence).ok_or_else(no_sequence)?;
             self.give_up_batch(sequence);
-            Ok(instance.sequences.setval(descriptor, value, is_called))
+            let shared = Arc::clone(&self.shared);
+            let set = instance.sequences.setval(descriptor, value, is_called);
+            Ok(set.map(move |set| {
+                set.inspect(|_| shared.is_unrepeatable.store(true, Ordering::Relaxed))
+            }))
         });
         set.unwrap_or_else(|error| MaybeReady::ready(Err(error)))
     }

@@ -168,7 +168,9 @@ impl Session {
                 statement,
             } => {
                 let text = &prepared.text;
-                self.run_prepare(name, types, statement, text).await?
+                let tag = self.run_prepare(name, types, statement, text).await?;
+                self.note_unrepeatable();
+                tag
             }
             Statement::Execute { name, arguments } => {
                 return Box::pin(self.run_execute(name, arguments)).await;
@@ -176,10 +178,12 @@ impl Session {
             Statement::Deallocate(Some(name)) => {
                 self.statement(name)?;
                 self.close_statement(name);
+                self.note_unrepeatable();
                 "DEALLOCATE"
             }
             Statement::Deallocate(None) => {
                 self.statements.retain(|name, _| name.is_empty());
+                self.note_unrepeatable();
                 "DEALLOCATE ALL"
             }
             Statement::Declare {
