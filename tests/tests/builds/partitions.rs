@@ -161,3 +161,55 @@ async fn a_canceled_primary_key_leaves_nothing() {
     assert_eq!(client.ok(DEFINITIONS).await, before);
     world.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_job_leaves_the_check_that_a_parent_has_come_to_count_on() {
+    let inherited = "CREATE TABLE t (id int, a int); CREATE TABLE t21 () INHERITS (t);
+        INSERT INTO t21 SELECT generate_series(5000, 9999)";
+    for (fill, child) in [(FILL, "t21"), (FILL, "t2"), (inherited, "t21")] {
+        let world = World::new().await;
+        let (mut client, mut other) = world.clients().await;
+        client.ok(fill).await;
+        // Each step fails with an error that passes, until the sequence says otherwise. So the job holds no lock for long.
+        client
+            .ok("CREATE SEQUENCE s; CREATE FUNCTION fits(id int) RETURNS bool LANGUAGE plpgsql AS $$BEGIN
+                IF id <> 5000 THEN RETURN true; END IF;
+                IF NOT (SELECT is_called FROM s) THEN RAISE serialization_failure; END IF; RETURN false; END$$")
+            .await;
+        let add = |table: &str| format!("ALTER TABLE {table} ADD CONSTRAINT c CHECK (fits(id))");
+        let own = add(child);
+        let checking = tokio::spawn(async move { other.fails(&own).await });
+        let running = "SELECT count(*) FROM phantom.jobs WHERE state = 'running'";
+        until(&mut client, running, "1").await;
+        client.ok(&format!("{} NOT VALID", add("t"))).await;
+        client.ok("SELECT nextval('s')").await;
+        assert_eq!(checking.await.expect("no panic"), "23514");
+        assert_eq!(client.fails("INSERT INTO t21 VALUES (5000)").await, "23514");
+        let validate = "ALTER TABLE t VALIDATE CONSTRAINT c";
+        assert_eq!(client.fails(validate).await, "23514");
+        world.end().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_canceled_build_leaves_only_the_copy_that_a_foreign_key_needs() {
+    let world = World::new().await;
+    let (mut client, mut other) = world.clients().await;
+    client.ok(FILL).await;
+    let add = "ALTER TABLE t ADD CONSTRAINT t_new UNIQUE (id)";
+    let (cancel, building) = build_and_hold(&world, &mut other, add).await;
+    let done = "SELECT partitions_done >= 1 FROM pg_stat_progress_create_index";
+    until(&mut client, done, "t").await;
+    client
+        .ok("CREATE TABLE y (id int REFERENCES t1 (id))")
+        .await;
+    cancel.cancel();
+    let state = "SELECT count(*) FROM phantom.jobs WHERE state = 'canceling'";
+    until(&mut client, state, "1").await;
+    other.ok("COMMIT").await;
+    building.await.expect("no panic").expect_err("canceled");
+    until(&mut client, state, "0").await;
+    let left = "SELECT relname, relispartition FROM pg_class WHERE relkind IN ('i', 'I') AND relnamespace = 'public'::regnamespace";
+    assert_eq!(client.ok(left).await, ["t1_id_key|f"]);
+    world.end().await;
+}

@@ -268,6 +268,8 @@ fn stand_alone(table: &mut Table, catalog: &Catalog, notes: &mut Vec<String>) {
 fn at_rest(table: &mut Table, catalog: &Catalog, notes: &mut Vec<String>) {
     table.successor = None;
     (table.streamed.rewritten, table.streamed.replicated) = (None, None);
+    let copies = table.partition.iter().flat_map(|it| it.inherited.keys());
+    let copies = BTreeSet::from_iter(copies.copied());
     // The copies that a job has finished become the partition's own.
     if let Some(partition) = &mut table.partition
         && let Some(parent) = catalog.table(partition.parent)
@@ -284,7 +286,8 @@ fn at_rest(table: &mut Table, catalog: &Catalog, notes: &mut Vec<String>) {
         // This is also how REINDEX has an old one. It stays as after a failed build, without the entries that it had so far.
         let may_be_old = index.kind == IndexKind::Inverted
             || crate::overlap::is_method(&index.method) && index.exclusion().is_none();
-        let stays = may_be_old && table.partitioning.is_none() && table.next_index_id < u16::MAX;
+        let is_in_tree = table.partitioning.is_some() || copies.contains(&index.oid);
+        let stays = may_be_old && !is_in_tree && table.next_index_id < u16::MAX;
         if stays {
             (index.id, index.ready) = (table.next_index_id, false);
             table.next_index_id += 1;

@@ -43,6 +43,7 @@ use super::constraints::{Added, take_index_id};
 use super::drop::drop_secondary_index;
 use super::rows;
 use crate::catalog::descriptor::*;
+use crate::catalog::inheritance::Part;
 use crate::catalog::sharding::Sharding;
 use crate::catalog::store::NameKind;
 use crate::jobs::work::*;
@@ -303,6 +304,12 @@ pub(crate) async fn abandon(d: &mut DdlContext<'_>, work: &Work) -> Result<()> {
                 }
             }
         }
+        Work::Constraint(check) if is_inherited(d, &table, check.constraint).await? => {
+            // It goes if the parent's job fails, too.
+            if let Some(partition) = &mut changed.partition {
+                partition.adopted.remove(&check.constraint);
+            }
+        }
         Work::Constraint(check) => {
             let (checks, keys) = (&mut changed.checks, &mut changed.foreign_keys);
             checks.retain(|known| known.oid != check.constraint);
@@ -318,6 +325,15 @@ pub(crate) async fn abandon(d: &mut DdlContext<'_>, work: &Work) -> Result<()> {
         | Work::Nothing => {}
     }
     d.put_table(changed).map(drop)
+}
+
+/// Whether a parent has come to count on a constraint of a locked table, while that was being checked. It must stay then.
+async fn is_inherited(d: &mut DdlContext<'_>, table: &Table, constraint: ObjectId) -> Result<bool> {
+    for parent in &table.inheritance.parents {
+        d.hold_table(*parent).await?;
+    }
+    let (parents, _) = d.catalog.origin(table, Part::Check { oid: constraint });
+    Ok(parents > 0 || table.original_of(constraint).is_some())
 }
 
 async fn abandon_copy(d: &mut DdlContext<'_>, copy: &TableCopy) -> Result<()> {

@@ -18,6 +18,7 @@ use super::{copies, lock_tree};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{Index, ObjectId, Table};
 use crate::ddl::alter_table::current;
+use crate::ddl::constraints::is_unique;
 use crate::ddl::context::gone;
 use crate::ddl::online::{self, copy};
 use crate::ddl::{DdlContext, sharding};
@@ -38,6 +39,17 @@ impl Member {
 
     fn has_rows(&self) -> bool {
         self.table.partitioning.is_none()
+    }
+
+    /// Whether it is an index without which a foreign key would have nothing to refer to.
+    fn is_referred_to(&self, catalog: &Catalog) -> bool {
+        let mut without = Table::clone(&self.table);
+        without.indexes.retain(|it| it.oid != self.own);
+        let others = catalog.referencing_tables(without.oid);
+        others.flat_map(|it| &it.foreign_keys).any(|key| {
+            key.referenced_table == without.oid
+                && !is_unique(&without, &key.referenced_columns, key.has_period)
+        })
     }
 
     fn gets_key(&self) -> bool {
@@ -187,16 +199,20 @@ pub(in crate::ddl) async fn abandon(d: &mut DdlContext<'_>, build: &TreeBuild) -
         return Ok(());
     }
     lock_tree(d, build.table).await?;
-    withdraw(d, build.table, build.part).await
+    match current(d, build.table)?.original_of(build.part) {
+        // A table above has come to count on it. It goes if the job of that one fails, too.
+        Some(original) => copies::link(d, build.table, build.part, Some((original, false))),
+        None => withdraw(d, build.table, build.part).await,
+    }
 }
 
-/// Takes an unfinished part from a locked tree. What a partition had before stays with it.
+/// Takes an unfinished part from a locked tree. What a partition had before stays with it, as does what a foreign key has come to need.
 async fn withdraw(d: &mut DdlContext<'_>, top: ObjectId, own: ObjectId) -> Result<()> {
     let table = current(d, top)?;
     let mut left = vec![Member { table, own }];
     while let Some(parent) = left.pop() {
         for member in below(d.catalog, &parent) {
-            match member.table.has_adopted(member.own) {
+            match member.table.has_adopted(member.own) || member.is_referred_to(d.catalog) {
                 true => copies::link(d, member.table.oid, member.own, None)?,
                 false => left.push(member),
             }
