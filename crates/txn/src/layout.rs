@@ -8,11 +8,15 @@ use crate::read_set::successor;
 use std::sync::Arc;
 use types::{Error, Result};
 
-/// The writes of a transaction, and the headers of their parts in ascending order. Cheap to clone; a shard gets an empty one.
+/// Cheap to clone. A shard gets an empty one.
 #[derive(Clone, Debug, Default)]
-pub struct Layout {
+pub struct Layout(Arc<Whole>);
+
+#[derive(Debug, Default)]
+struct Whole {
     writes: Overlay,
-    headers: Arc<[Part]>,
+    /// Of all parts, in ascending order.
+    headers: Vec<Part>,
 }
 
 /// It is not part of what a shard is told.
@@ -27,31 +31,28 @@ impl Eq for Layout {}
 impl Layout {
     pub(crate) fn new(writes: Overlay, mut headers: Vec<Part>) -> Layout {
         headers.sort_unstable_by(|a, b| a.first.cmp(&b.first));
-        Layout {
-            writes,
-            headers: headers.into(),
-        }
+        Layout(Arc::new(Whole { writes, headers }))
     }
 
     /// Of all keys. `None`: there are none.
     pub(crate) fn span(&self) -> Option<Span> {
         Some(Span {
-            start: self.headers.first()?.first.clone(),
-            end: successor(&self.headers.last()?.last),
+            start: self.0.headers.first()?.first.clone(),
+            end: successor(&self.0.headers.last()?.last),
         })
     }
 
     /// What a shard with these keys has. A split cuts the part that it meets in two.
     pub(crate) fn within(&self, span: &Span) -> Result<Option<Staged>> {
         let outermost = |reverse| -> Result<Option<Key>> {
-            let (page, _) = self.writes.page(span, reverse, 1, usize::MAX)?;
+            let (page, _) = self.0.writes.page(span, reverse, 1, usize::MAX)?;
             Ok(page.first().map(|(key, _)| Key::copy_from_slice(key)))
         };
         let (Some(first), Some(last)) = (outermost(false)?, outermost(true)?) else {
             return Ok(None);
         };
-        let before = self.headers.partition_point(|part| part.last < first);
-        let parts = self.headers.partition_point(|part| part.first <= last) - before;
+        let before = self.0.headers.partition_point(|part| part.last < first);
+        let parts = self.0.headers.partition_point(|part| part.first <= last) - before;
         Ok(Some(Staged {
             first,
             last,
