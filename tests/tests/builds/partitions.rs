@@ -213,3 +213,30 @@ async fn a_canceled_build_leaves_only_the_copy_that_a_foreign_key_needs() {
     assert_eq!(client.ok(left).await, ["t1_id_key|f"]);
     world.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn if_not_exists_waits_for_the_build_of_another_session() {
+    let world = World::new().await;
+    let (mut client, mut other) = world.clients().await;
+    client.ok(FILL).await;
+    client.ok("CREATE ROLE guest; CREATE TABLE log ()").await;
+    let create = "CREATE UNIQUE INDEX IF NOT EXISTS t_new ON t (id)";
+    let add = "ALTER TABLE t ADD CONSTRAINT t_new UNIQUE (id)";
+    let (_, building) = build_and_hold(&world, &mut other, add).await;
+    for (before, state) in [
+        ("SET LOCAL lock_timeout = 1", "55P03"),
+        ("INSERT INTO log DEFAULT VALUES", "55006"),
+    ] {
+        assert_eq!(client.fails(&format!("{before}; {create}")).await, state);
+    }
+    let shown = "SET LOCAL ROLE guest; SELECT relid IS NULL FROM pg_stat_progress_create_index";
+    assert_eq!(client.ok(shown).await, ["t"]);
+    let second = tokio::spawn(async move {
+        client.ok(create).await;
+        client.fails("INSERT INTO t VALUES (9999)").await
+    });
+    other.ok("COMMIT").await;
+    building.await.expect("no panic").expect("a key");
+    assert_eq!(second.await.expect("no panic"), "23505");
+    world.end().await;
+}

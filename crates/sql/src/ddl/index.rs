@@ -34,7 +34,10 @@ pub(super) async fn create_index(
             format!("cannot create index on partitioned table \"{table_name}\" concurrently");
         return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
+    // Also before the lock, which would hold up the job and all writers.
+    refuse_unfinished(d, &table, create).await?;
     let table = d.lock_named_table(&table).await?;
+    refuse_unfinished(d, &table, create).await?;
     let mut changed = (*table).clone();
     let shared = Arc::clone(&table);
     let columns = index_columns(d, &shared, &create.columns)?;
@@ -139,6 +142,28 @@ pub(super) async fn create_index(
         false => rows::build_index(d, &changed, at).await?,
     }
     Ok("CREATE INDEX")
+}
+
+/// 55006 if IF NOT EXISTS would pass over an index that a job is building, and may yet remove. The session waits for that.
+async fn refuse_unfinished(
+    d: &DdlContext<'_>,
+    table: &Table,
+    create: &ast::CreateIndex,
+) -> Result<()> {
+    let Some(name) = create.name.as_ref().filter(|_| create.if_not_exists) else {
+        return Ok(());
+    };
+    let (_, name) = object_name(d, name)?;
+    let Some(index) = (table.indexes.iter()).find(|it| it.name == name && !it.valid) else {
+        return Ok(());
+    };
+    let jobs = crate::jobs::all(&d.statement.view.shards).await?;
+    if (jobs.iter()).any(|job| job.end.is_none() && job.work.builds(index.oid)) {
+        let message = format!("index \"{name}\" is being built by another statement");
+        let hint = "Try again when pg_stat_progress_create_index no longer shows it.";
+        return Err(Error::new(SqlState::OBJECT_IN_USE, message).hint(hint));
+    }
+    Ok(())
 }
 
 /// How REINDEX builds an index.

@@ -374,6 +374,12 @@ impl Work {
         }
     }
 
+    /// Whether it is the build of this index.
+    pub fn builds(&self, index: ObjectId) -> bool {
+        matches!(self, Work::Tree(build) if build.part == index)
+            || matches!(self.current(), Work::Index(build) if build.index == index)
+    }
+
     /// To be told how long each step took before its commit.
     pub fn pace(&mut self, taken: Duration) {
         match self.current_mut() {

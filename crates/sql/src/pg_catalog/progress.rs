@@ -38,7 +38,15 @@ pub(super) async fn create_index(ctx: &StatementContext, survey: &Survey) -> Res
     let jobs = jobs::all(&ctx.view.shards).await?;
     let mut builds = Vec::from_iter(jobs.iter().filter_map(|job| of_job(ctx, job)));
     builds.extend(survey.sessions.iter().filter_map(of_session));
+    let rights = ctx.rights();
     for build in builds {
+        let mut values = backend(ctx, build.pid, build.database);
+        // A job has no role, but only a table's owner can want one.
+        let owner = ctx.catalog.table(build.table).map(|it| it.owner);
+        if !rights.inherits(READ_ALL_STATS) && !owner.is_some_and(|it| rights.inherits(it)) {
+            out.push(&values)?;
+            continue;
+        }
         let read = &build.read;
         let analysed = store::analysed(&ctx.view.shards, read.data_id).await?;
         let share = read.share_of(analysed.map(|it| it.rows as u64));
@@ -51,7 +59,6 @@ pub(super) async fn create_index(ctx: &StatementContext, survey: &Survey) -> Res
             (_, true) => "CREATE INDEX CONCURRENTLY",
             (_, false) => "CREATE INDEX",
         };
-        let mut values = backend(ctx, build.pid, build.database);
         values.extend([
             ("relid", oid(build.table)),
             ("index_relid", oid(build.index)),

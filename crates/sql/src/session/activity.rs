@@ -119,6 +119,12 @@ impl Session {
             (State::Active, Some(now), now);
     }
 
+    /// Shows another text for the running statement. Returns the one from before.
+    pub(super) fn show_query(&self, text: &str) -> String {
+        let shown = beginning(text, MAX_QUERY_BYTES).to_owned();
+        std::mem::replace(&mut self.shared.activity.lock().query, shown)
+    }
+
     /// The client has all answers.
     pub fn note_idle(&mut self) {
         self.note_client_waits();

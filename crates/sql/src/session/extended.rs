@@ -321,6 +321,10 @@ impl Session {
         if !portal.is_empty() {
             self.require_free_cursor_name(portal)?;
             self.portals.check_room()?;
+            if let Some(active) = self.active.as_mut().filter(|it| it.has_savepoints()) {
+                // A savepoint that is set again would count it as older than itself.
+                active.replay = None;
+            }
         }
         let types = &prepared.parameter_types;
         if params.len() != types.len() {

@@ -127,10 +127,13 @@ impl Session {
     pub(super) async fn change_again(&mut self, replay: &Replay) -> Result<bool> {
         for done in &replay.changes {
             let prepared = Arc::clone(&done.prepared);
-            match self
-                .execute_once(prepared, &done.params, done.place)
-                .await?
-            {
+            // For `current_query()`. That of a query string stays the same.
+            let own = (!done.place.in_script).then(|| self.show_query(&prepared.text));
+            let answer = self.execute_once(prepared, &done.params, done.place).await;
+            if let Some(own) = own {
+                self.show_query(&own);
+            }
+            match answer? {
                 Response::Complete(tag) if tag == done.tag => {}
                 _ => return Ok(false),
             }

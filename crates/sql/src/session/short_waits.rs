@@ -8,11 +8,13 @@ use crate::ddl::DdlContext;
 use std::sync::Arc;
 use std::time::Duration;
 use txn::kv::{ReadScope, WaitPolicy};
-use types::{Result, SqlState};
+use types::{Error, Result, SqlState};
 
 /// How long a table's lock is usually waited for at a time, and how long writers go first then.
 const SHORT_WAIT: Duration = Duration::from_millis(200);
 const PAUSE_FOR_WRITERS: Duration = Duration::from_millis(500);
+/// Between two looks at an index that is being built.
+const PAUSE_FOR_JOB: Duration = Duration::from_millis(100);
 /// At most, a wait is doubled so often: to 3.2 s.
 const MAX_DOUBLINGS: u32 = 4;
 
@@ -23,12 +25,7 @@ impl Session {
         run: impl AsyncFnOnce(&mut DdlContext<'_>) -> Result<T> + Clone,
     ) -> Result<T> {
         let clock = Arc::clone(&self.instance.env.clock);
-        let last_nanos = match self.wait_policy() {
-            WaitPolicy::Wait {
-                deadline_nanos: Some(nanos),
-            } => nanos,
-            _ => u64::MAX,
-        };
+        let last_nanos = self.end_of_lock_wait();
         let mut failures = 0;
         loop {
             let deadline_nanos = Some(self.end_of_short_wait(failures).min(last_nanos));
@@ -43,6 +40,46 @@ impl Session {
             }
             clock.sleep(PAUSE_FOR_WRITERS.min(left)).await;
             failures += 1;
+        }
+    }
+
+    /// Runs CREATE INDEX. With IF NOT EXISTS it waits, without the table's lock, until a job that builds that index has ended. A
+    /// transaction that has written does not (55006): the job may be waiting for it.
+    pub(super) async fn create_index<T>(
+        &mut self,
+        concurrently: bool,
+        run: impl AsyncFnOnce(&mut DdlContext<'_>) -> Result<T> + Clone,
+    ) -> Result<T> {
+        let clock = Arc::clone(&self.instance.env.clock);
+        let last_nanos = self.end_of_lock_wait();
+        loop {
+            let done = match concurrently {
+                true => self.with_short_waits(run.clone()).await,
+                false => self.with_ddl(run.clone()).await,
+            };
+            match done {
+                // One with a context was raised by a routine.
+                Err(error)
+                    if error.state == SqlState::OBJECT_IN_USE
+                        && error.fields.context.is_none()
+                        && !self.has_changes() => {}
+                done => return done,
+            }
+            if clock.monotonic_nanos() >= last_nanos {
+                let message = "canceling statement due to lock timeout";
+                return Err(Error::new(SqlState::LOCK_NOT_AVAILABLE, message));
+            }
+            clock.sleep(PAUSE_FOR_JOB).await;
+        }
+    }
+
+    /// By `lock_timeout`, in monotonic nanoseconds.
+    fn end_of_lock_wait(&self) -> u64 {
+        match self.wait_policy() {
+            WaitPolicy::Wait {
+                deadline_nanos: Some(nanos),
+            } => nanos,
+            _ => u64::MAX,
         }
     }
 

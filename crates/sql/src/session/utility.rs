@@ -525,13 +525,14 @@ impl Session {
             }
         }
         let run = async |d: &mut DdlContext<'_>| ddl::execute(definition, d).await;
-        let is_concurrent = match definition {
-            ast::Statement::CreateIndex(create) => create.concurrently,
-            other => syntax::drops_concurrently(other) && self.is_alone,
-        };
-        match is_concurrent {
-            true => self.with_short_waits(run).await,
-            false => self.with_ddl(run).await,
+        match definition {
+            ast::Statement::CreateIndex(create) => {
+                self.create_index(create.concurrently, run).await
+            }
+            other if syntax::drops_concurrently(other) && self.is_alone => {
+                self.with_short_waits(run).await
+            }
+            _ => self.with_ddl(run).await,
         }
     }
 
