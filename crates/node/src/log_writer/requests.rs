@@ -340,6 +340,7 @@ impl LogWriter {
         if let Some(member) = self.members.get_mut(&shard) {
             member.group = group;
             member.proposed.clear();
+            member.replica.read_lease_lost();
             member.replica.revoke();
             member.replica.drop_holds();
             let replicas = &self.registry.replicas;

@@ -131,8 +131,9 @@ impl Member {
         let position = entry.position;
         self.committed_to = Some(position);
         let mut own = None;
+        // Terms never fall along a log, so no entry of an earlier one can follow this.
         while let Some((proposed, _)) = self.proposed.front()
-            && proposed.index <= position.index
+            && (proposed.index <= position.index || proposed.term < position.term)
             && let Some((proposed, command)) = self.proposed.pop_front()
         {
             if proposed == position {
@@ -145,6 +146,7 @@ impl Member {
                     }
                     Command::Outcome(outcome) => self.replica.outcome_lost(outcome.name),
                     Command::Resolve(resolve) => self.replica.outcome_lost(resolve.name),
+                    Command::ReadLease(_) => self.replica.read_lease_lost(),
                     Command::Freeze(_) => self.replica.freeze_lost(&lease_moved()),
                     Command::Absorb(_) => self.replica.absorb_failed(&lease_moved()),
                     _ => {}

@@ -453,3 +453,38 @@ fn a_commit_cannot_follow_an_outcome_that_has_not_entered_the_log() {
     member.replica.outcome_applied(&outcome);
     assert!(member.has_outcomes(&[name], &[]));
 }
+
+/// Found by the simulator: a leader that was cut off had proposed more than its successor committed, and then led again. Its new
+/// proposals stood behind the old ones, and counted as on their way, or as lost, when they were committed.
+#[test]
+fn an_entry_of_a_later_term_ends_all_proposals_of_earlier_ones() {
+    let mut member = Node::new(1).member;
+    let commit = |at| {
+        Command::Commit(shard::Commit {
+            name: None,
+            commit_ts: Timestamp(at),
+            writes: Vec::new(),
+            replaced: Vec::new(),
+        })
+    };
+    let at = |index, term| Position { index, term };
+    let mut lost = Vec::new();
+    let mut take = |member: &mut Member, position, data: Vec<u8>| {
+        let entry = consensus::LogEntry {
+            position,
+            data: data.into(),
+            is_change: false,
+        };
+        member
+            .take_committed(entry, &mut lost)
+            .expect("it is whole");
+    };
+    member.proposed = [(at(5, 2), commit(1)), (at(7, 2), commit(2))].into();
+    take(&mut member, at(5, 4), Vec::new());
+    for index in [6, 7] {
+        member.proposed.push_back((at(index, 4), commit(index)));
+        take(&mut member, at(index, 4), commit(index).encode());
+        assert!(member.proposed.is_empty());
+    }
+    assert_eq!(lost, [Timestamp(1), Timestamp(2)]);
+}

@@ -437,6 +437,12 @@ fn leaders_that_once_stayed_without_a_lease_get_one() {
     }
 }
 
+/// A leader's proposals of an earlier term kept a repair from beginning.
+#[test]
+fn a_seed_with_races_that_once_failed_does_not() {
+    run(1616, &with_races()).unwrap_or_else(|it| panic!("{it}"));
+}
+
 #[test]
 fn races_without_validation_or_locks_are_found() {
     for bug in [Bug::SkipValidation, Bug::SkipEntryLocks] {
