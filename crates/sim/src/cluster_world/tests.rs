@@ -440,7 +440,11 @@ fn leaders_that_once_stayed_without_a_lease_get_one() {
 /// A leader's proposals of an earlier term kept a repair from beginning.
 #[test]
 fn a_seed_with_races_that_once_failed_does_not() {
-    run(1616, &with_races()).unwrap_or_else(|it| panic!("{it}"));
+    let options = Options {
+        races: true,
+        ..Options::default()
+    };
+    run(1616, &options).unwrap_or_else(|it| panic!("{it}"));
 }
 
 #[test]
