@@ -65,7 +65,7 @@ pub(crate) use driver::run;
 use crate::health::Fitness;
 use crate::inbox::Work;
 use crate::lease_ends::LeaseEnds;
-use crate::member::{Member, commit_of};
+use crate::member::Member;
 use crate::outbox::{Addressed, Outbox};
 use crate::prompt::Prompt;
 use crate::registry::Registry;
@@ -545,7 +545,9 @@ impl LogWriter {
             self.metrics.batch_bytes.record(bytes as f64);
             let Some(first) = member.group.propose(encoded) else {
                 let now = self.env.clock.monotonic_nanos();
-                refuse(&member.replica, &commands, &leads_no_more(), now);
+                member
+                    .replica
+                    .proposals_lost(&commands, &leads_no_more(), now);
                 continue;
             };
             let positions = (first.index..).map(|index| Position {
@@ -564,7 +566,7 @@ impl LogWriter {
         let now = self.env.clock.monotonic_nanos();
         for proposal in proposals {
             if let Some(replica) = self.registry.replicas.get(proposal.shard) {
-                refuse(&replica, [&proposal.command], error, now);
+                replica.proposals_lost([&proposal.command], error, now);
             }
         }
     }
@@ -624,43 +626,13 @@ impl LogWriter {
                 .partition_point(|(position, _)| position.index <= written);
             let lost = member.proposed.drain(first_lost..);
             let lost: Vec<Command> = lost.map(|(_, command)| command).collect();
-            refuse(&member.replica, &lost, error, now);
+            member.replica.proposals_lost(&lost, error, now);
             // What is committed and not applied is handed out again.
             member.committed.clear();
             member.committed_to = None;
         }
         Ok(())
     }
-}
-
-/// Tells whoever waits for these commands that they never came into the log.
-fn refuse<'c>(
-    replica: &Replica,
-    commands: impl IntoIterator<Item = &'c Command>,
-    error: &Error,
-    now_nanos: u64,
-) {
-    let mut commits = Vec::new();
-    for command in commands {
-        commits.extend(commit_of(command));
-        match command {
-            Command::Part(part) => replica.part_lost(part.name, part.number, error),
-            Command::Split(_) => replica.split_failed(error),
-            Command::ReadLease(_) => replica.read_lease_lost(),
-            Command::Prepare(prepare) => replica.prepare_lost(prepare.name, error),
-            Command::Outcome(outcome) => replica.outcome_lost(outcome.name),
-            Command::Resolve(resolve) => replica.outcome_lost(resolve.name),
-            Command::Hold(hold) => replica.holds_lost(&[hold.name]),
-            Command::Forget(names) => {
-                replica.holds_lost(names);
-                names.iter().for_each(|name| replica.outcome_lost(*name));
-            }
-            Command::Freeze(_) => replica.freeze_lost(error),
-            Command::Absorb(_) => replica.absorb_failed(error),
-            _ => {}
-        }
-    }
-    replica.refuse(&commits, error, now_nanos);
 }
 
 fn leads_no_more() -> Error {

@@ -7,7 +7,7 @@ mod ground;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use effects::{Birth, Effect, Union, commit_of};
+pub(crate) use effects::{Birth, Effect, Union};
 
 use crate::log_writer::drafting::Drafts;
 use crate::prompt::Prompt;

@@ -17,6 +17,7 @@ mod in_flight;
 #[cfg(test)]
 mod lapse_tests;
 mod leasing;
+mod lost;
 mod lull;
 mod merging;
 #[cfg(test)]

@@ -185,7 +185,7 @@ impl LogWriter {
         }
         if !lost.is_empty() {
             let now = self.env.clock.monotonic_nanos();
-            member.replica.refuse(&lost, &leads_no_more(), now);
+            member.replica.proposals_lost(&lost, &leads_no_more(), now);
         }
         self.post(shard, persisted.messages);
         Ok(())

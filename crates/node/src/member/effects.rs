@@ -3,7 +3,6 @@
 use super::Member;
 use bytes::Bytes;
 use consensus::{LogEntry, Membership, Position, ReplicaId};
-use shard::replica::lease_moved;
 use shard::{
     Absorb, Clear, Command, Commit, CommitName, Hold, Outcome, Prepare, ReadLease, Replaced,
     Resolve, Split, StagedPart,
@@ -126,7 +125,7 @@ impl Member {
     pub(crate) fn take_committed(
         &mut self,
         entry: LogEntry,
-        lost: &mut Vec<Timestamp>,
+        lost: &mut Vec<Command>,
     ) -> Result<()> {
         let position = entry.position;
         self.committed_to = Some(position);
@@ -139,19 +138,7 @@ impl Member {
             if proposed == position {
                 own = Some(command);
             } else {
-                match &command {
-                    Command::Split(_) => self.replica.split_failed(&lease_moved()),
-                    Command::Prepare(prepare) => {
-                        self.replica.prepare_lost(prepare.name, &lease_moved());
-                    }
-                    Command::Outcome(outcome) => self.replica.outcome_lost(outcome.name),
-                    Command::Resolve(resolve) => self.replica.outcome_lost(resolve.name),
-                    Command::ReadLease(_) => self.replica.read_lease_lost(),
-                    Command::Freeze(_) => self.replica.freeze_lost(&lease_moved()),
-                    Command::Absorb(_) => self.replica.absorb_failed(&lease_moved()),
-                    _ => {}
-                }
-                lost.extend(commit_of(&command));
+                lost.push(command);
             }
         }
         if entry.data.is_empty() {
@@ -204,14 +191,5 @@ impl Member {
                 Effect::Absorb(Box::new(union))
             }
         })
-    }
-}
-
-/// The timestamp under which whoever waits for this command is known, if it is a commit.
-pub(crate) fn commit_of(command: &Command) -> Option<Timestamp> {
-    match command {
-        Command::Commit(commit) => Some(commit.commit_ts),
-        Command::Clear(clear) => Some(clear.commit_ts),
-        _ => None,
     }
 }

@@ -197,7 +197,7 @@ impl Replica {
     }
 
     /// These commits were never written, or will never be committed.
-    pub fn refuse(&self, commits: &[Timestamp], error: &Error, now_nanos: u64) {
+    pub(super) fn refuse(&self, commits: &[Timestamp], error: &Error, now_nanos: u64) {
         let mut aborted = Vec::with_capacity(commits.len());
         let mut acknowledged = Vec::new();
         {

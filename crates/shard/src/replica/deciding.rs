@@ -196,7 +196,7 @@ impl Replica {
     }
 
     /// A prepare never came into the log, or is of no effect there.
-    pub fn prepare_lost(&self, name: CommitName, error: &Error) {
+    pub(super) fn prepare_lost(&self, name: CommitName, error: &Error) {
         let mut state = self.state.lock();
         if state.prepared.get_mut(name).is_none_or(|it| it.is_durable) {
             return;
@@ -442,7 +442,7 @@ impl Replica {
     }
 
     /// An outcome, or its forgetting, did not come into the log: whoever waits for it asks the next lease holder.
-    pub fn outcome_lost(&self, name: CommitName) {
+    pub(super) fn outcome_lost(&self, name: CommitName) {
         let mut state = self.state.lock();
         // On a full disk it would be refused again with the commit that takes it along.
         self.pause_deferring(&mut state);

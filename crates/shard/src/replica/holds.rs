@@ -102,7 +102,7 @@ impl Replica {
     }
 
     /// Entries that make or forget holds of these names never came into the log.
-    pub fn holds_lost(&self, names: &[CommitName]) {
+    pub(super) fn holds_lost(&self, names: &[CommitName]) {
         let mut state = self.state.lock();
         for name in names {
             state.holds.waiting.remove(name);

@@ -59,7 +59,7 @@ impl Replica {
     }
 
     /// A part never came into the log.
-    pub fn part_lost(&self, name: CommitName, number: u64, error: &Error) {
+    pub(super) fn part_lost(&self, name: CommitName, number: u64, error: &Error) {
         if let Some(waiting) = self.state.lock().parts.remove(&(name, number)) {
             let _ = waiting.send(Err(error.clone()));
         }
