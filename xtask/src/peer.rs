@@ -186,6 +186,7 @@ impl Server {
             Peer::Phantom => "TERM",
             Peer::Postgres => "INT",
         };
+        process::wait_for_term_handler(self.pid(), STOP_TIMEOUT);
         process::signal(signal, &[self.pid()]);
         let deadline = Instant::now() + STOP_TIMEOUT;
         while Instant::now() < deadline {

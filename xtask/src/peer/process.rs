@@ -67,6 +67,23 @@ pub fn wait_gone(pids: &[u32], timeout: Duration) {
     }
 }
 
+/// Waits until a process has a handler for SIGTERM, or has ended. Before that the signal would kill it.
+pub fn wait_for_term_handler(pid: u32, timeout: Duration) {
+    const SIGTERM_BIT: u64 = 1 << 14;
+    let has_handler = || caught_signals(pid).is_some_and(|mask| mask & SIGTERM_BIT != 0);
+    let deadline = Instant::now() + timeout;
+    while Instant::now() < deadline && runs(pid) && !has_handler() {
+        std::thread::sleep(Duration::from_millis(1));
+    }
+}
+
+/// The signals for which a process has handlers; signal n is bit n - 1 (`SigCgt` in proc(5)).
+fn caught_signals(pid: u32) -> Option<u64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let mask = status.lines().find_map(|it| it.strip_prefix("SigCgt:"))?;
+    u64::from_str_radix(mask.trim(), 16).ok()
+}
+
 /// A process that is there and not only waiting to be reaped.
 pub fn runs(pid: u32) -> bool {
     match fs::read_to_string(format!("/proc/{pid}/stat")) {
