@@ -14,7 +14,6 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use types::{Error, Result, SqlState};
 
 /// See the module. How many there can be is bounded by the links of a node.
@@ -56,7 +55,7 @@ impl Login {
     /// Runs a statement that changes rows, in the session's remote transaction.
     pub async fn write(&self, sql: String, ctx: &StatementContext) -> Result<Answer> {
         let (_, session) = ctx.effects.session()?;
-        session.is_unrepeatable.store(true, Relaxed);
+        session.note_unrepeatable();
         session.taken.note_remote()?;
         self.run(sql, ctx, |it| _ = it.first_write.get_or_insert(it.depth))
             .await

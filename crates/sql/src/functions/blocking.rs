@@ -11,7 +11,6 @@ use Mode::{Exclusive, Shared};
 use futures::future::{Either, select};
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use txn::Holder::{self, Session, Transaction};
 use txn::WaitPolicy;
@@ -133,7 +132,7 @@ fn on_change(ctx: &StatementContext, holder: Holder) -> impl FnOnce() + use<> {
     let session = session.map(|(_, shared)| shared);
     move || {
         if let Some(session) = session {
-            session.is_unrepeatable.store(true, Relaxed);
+            session.note_unrepeatable();
         }
     }
 }

@@ -10,7 +10,6 @@ use crate::streams::poll::{self, Poll};
 use crate::streams::slots::Slots;
 use crate::streams::{changes, messages, views};
 use logical::{CreateSlot, Emitted, SnapshotUse, position};
-use std::sync::atomic::Ordering;
 use types::packed::Value;
 use types::packed::lsn::{Lsn, PG_LSN};
 use types::{
@@ -267,7 +266,7 @@ fn emit_message(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
             session.channel_requests.add(Request::Emit(emitted))?;
         } else {
             at = messages::commit_alone(&instance, database, pid, &emitted).await?;
-            session.is_unrepeatable.store(true, Ordering::Relaxed);
+            session.note_unrepeatable();
         }
         Ok(position::after(at).pack())
     })

@@ -11,7 +11,6 @@ use crate::response::{Response, RowCursor, RowSet, RowSource, RowsTag};
 use futures::future::BoxFuture;
 use sqlparser::ast;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use syntax::{CursorOptions, FetchCount, FetchStatement, Statement};
 use txn::kv::Key;
 use types::{Datum, Error, Result, SqlState, SqlType};
@@ -138,7 +137,7 @@ impl Session {
             return Err(super::portals::cannot_run(&fetch.cursor));
         }
         if cursor.is_held() {
-            self.shared.is_unrepeatable.store(true, Relaxed);
+            self.shared.note_unrepeatable();
         }
         let mut reading = Reading {
             txn: &mut active.txn,
@@ -224,7 +223,7 @@ impl Session {
     pub(super) fn run_close(&mut self, name: Option<&str>) -> Result<&'static str> {
         match name {
             None => {
-                self.note_unrepeatable();
+                self.shared.note_unrepeatable();
                 self.cursors.clear();
                 self.portals.undo_to(0);
                 Ok("CLOSE CURSOR ALL")
@@ -236,7 +235,7 @@ impl Session {
             Some(name) => match self.cursors.remove(name) {
                 Some(cursor) => {
                     if cursor.is_held() {
-                        self.note_unrepeatable();
+                        self.shared.note_unrepeatable();
                     }
                     Ok("CLOSE CURSOR")
                 }

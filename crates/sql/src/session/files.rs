@@ -7,7 +7,6 @@ use crate::files::{FileAccess, FileFolder, FileStatus, UNDEFINED_FILE};
 use crate::routines::Callee;
 use futures::TryStreamExt;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use types::{Array, Datum, Error, Result, SqlState, SqlType};
 
 impl Session {
@@ -28,7 +27,7 @@ impl Session {
         if let FileAccess::Write = access {
             self.shared.refuse_if_only_reading("write a file")?;
             // Another try might read what this one has written.
-            self.shared.is_unrepeatable.store(true, Ordering::Relaxed);
+            self.shared.note_unrepeatable();
         }
         self.instance.file_folder.get().cloned().ok_or_else(|| {
             let message = "this node has no folder for files on the server";

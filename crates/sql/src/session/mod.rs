@@ -27,6 +27,7 @@ mod committing;
 mod constraints;
 mod copy;
 mod copy_encoding;
+mod copy_out;
 mod copy_reader;
 mod copy_skipped;
 mod cron;

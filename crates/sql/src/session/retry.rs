@@ -119,11 +119,6 @@ impl Session {
         answer.inspect_err(|_| self.fail())
     }
 
-    /// The running statement has done what no rollback undoes.
-    pub(super) fn note_unrepeatable(&self) {
-        self.shared.is_unrepeatable.store(true, Relaxed);
-    }
-
     /// Whether the failed transaction had no effect, and another one may stand in for it.
     fn may_start_over(&self, error: &Error, retries: u32) -> bool {
         error.state == SqlState::SERIALIZATION_FAILURE

@@ -56,7 +56,7 @@ pub struct SessionShared {
     pub(crate) uses_slots: AtomicBool,
     pub(crate) taken: Arc<crate::streams::taken::Taken>,
     /// Its statement has done what no rollback undoes and no second try may do again.
-    pub(crate) is_unrepeatable: AtomicBool,
+    pub(super) is_unrepeatable: AtomicBool,
     pub(crate) foreign: crate::foreign::Connections,
     /// See [`super::Session::forbid_writes`].
     pub(super) only_reads: AtomicBool,
@@ -110,6 +110,11 @@ impl SessionShared {
             was_moved: AtomicBool::new(false),
             has_warnings: AtomicBool::new(false),
         }
+    }
+
+    /// The running statement has done what no rollback undoes, so it is not run again.
+    pub(crate) fn note_unrepeatable(&self) {
+        self.is_unrepeatable.store(true, Ordering::Relaxed);
     }
 
     pub(super) fn begin_transaction(&self, txn: txn::TxnId) {
@@ -276,9 +281,7 @@ impl SessionEffects for Effects {
             self.give_up_batch(sequence);
             let shared = Arc::clone(&self.shared);
             let set = instance.sequences.setval(descriptor, value, is_called);
-            Ok(set.map(move |set| {
-                set.inspect(|_| shared.is_unrepeatable.store(true, Ordering::Relaxed))
-            }))
+            Ok(set.map(move |set| set.inspect(|_| shared.note_unrepeatable())))
         });
         set.unwrap_or_else(|error| MaybeReady::ready(Err(error)))
     }

@@ -169,7 +169,7 @@ impl Session {
             } => {
                 let text = &prepared.text;
                 let tag = self.run_prepare(name, types, statement, text).await?;
-                self.note_unrepeatable();
+                self.shared.note_unrepeatable();
                 tag
             }
             Statement::Execute { name, arguments } => {
@@ -178,12 +178,12 @@ impl Session {
             Statement::Deallocate(Some(name)) => {
                 self.statement(name)?;
                 self.close_statement(name);
-                self.note_unrepeatable();
+                self.shared.note_unrepeatable();
                 "DEALLOCATE"
             }
             Statement::Deallocate(None) => {
                 self.statements.retain(|name, _| name.is_empty());
-                self.note_unrepeatable();
+                self.shared.note_unrepeatable();
                 "DEALLOCATE ALL"
             }
             Statement::Declare {

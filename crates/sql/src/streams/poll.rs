@@ -11,7 +11,6 @@ use crate::query::casts::format_with_names;
 use bytes::Bytes;
 use logical::{Encoder, Plugin};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use txn::ReadScope;
 use types::packed::Value;
 use types::packed::lsn::{Lsn, PG_LSN};
@@ -96,7 +95,7 @@ impl Poll {
             if after < last {
                 // After an error it is not known where the slot stands.
                 let moved = slots.consume(&slot, last).await;
-                moved.inspect_err(|_| session.is_unrepeatable.store(true, Ordering::Relaxed))?;
+                moved.inspect_err(|_| session.note_unrepeatable())?;
             }
             session.taken.note(self.slot, after..last);
         }

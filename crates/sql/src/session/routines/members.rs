@@ -6,7 +6,6 @@ use crate::response::Notice;
 use crate::routines::Callee;
 use crate::routines::built_in::Arguments;
 use crate::session::Session;
-use std::sync::atomic::Ordering::Relaxed;
 use types::{Datum, Result};
 
 impl Session {
@@ -26,7 +25,7 @@ impl Session {
         if routine.body == crate::foreign::EXTENSION {
             return crate::foreign::call(arguments, &self.shared.foreign, &ctx);
         }
-        self.shared.is_unrepeatable.store(true, Relaxed);
+        self.shared.note_unrepeatable();
         self.shared.taken.note_remote()?;
         let mut call = Call {
             instance: &self.instance,
