@@ -380,6 +380,33 @@ fn is_cast_to(expr: &Expr, wanted: &SqlType) -> bool {
     type_names::sql_type(data_type).is_ok_and(|it| it == *wanted)
 }
 
+/// Built-in functions whose first argument is a `regclass`, other than those of sequences.
+const OF_RELATIONS: [&str; 9] = [
+    "pg_get_replica_identity_index",
+    "pg_indexes_size",
+    "pg_partition_ancestors",
+    "pg_partition_root",
+    "pg_partition_tree",
+    "pg_relation_size",
+    "pg_sequence_last_value",
+    "pg_table_size",
+    "pg_total_relation_size",
+];
+
+/// Writes `::regclass` behind a string that such a function takes as one, so that it counts as a constant of that type.
+pub(super) fn cast_relation_argument(function: &ObjectName, arguments: &mut [FunctionArg]) {
+    let name = crate::query::names::object_name(function).join(".");
+    let name = name.strip_prefix("pg_catalog.").unwrap_or(&name);
+    if let Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(argument @ Expr::Value(_)))) =
+        arguments.first_mut()
+        && OF_RELATIONS.contains(&name)
+        && constant_text(argument).is_some()
+        && let Ok(cast) = super::constraints::parse_expression(&format!("{argument}::regclass"))
+    {
+        *argument = cast;
+    }
+}
+
 /// For texts that keep relations by their names: if `expr` is a call that names a sequence, or a constant of `regclass`, `rename` may
 /// give that a schema and a name. A name that is cast to `text` is looked up when the call is made, as in PostgreSQL.
 pub(super) fn rename_in_constant(

@@ -308,6 +308,11 @@ impl VisitorMut for Binder<'_, '_> {
             }
             _ => None,
         });
+        if let ast::Expr::Function(call) = expr
+            && let ast::FunctionArguments::List(list) = &mut call.args
+        {
+            super::sequence::cast_relation_argument(&call.name, &mut list.args);
+        }
         super::sequence::rename_in_constant(expr, |schema, name| {
             let found = self.d.resolve(schema, name)?;
             if !matches!(found, Relation::Sequence(_) | Relation::Table(_)) {
@@ -334,6 +339,21 @@ impl VisitorMut for Binder<'_, '_> {
                 .into_iter()
                 .flat_map(|item| expanded(item, &sources))
                 .collect();
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_table_factor(&mut self, factor: &mut ast::TableFactor) -> ControlFlow<Error> {
+        match factor {
+            ast::TableFactor::Table {
+                name,
+                args: Some(ast::TableFunctionArgs { args, .. }),
+                ..
+            }
+            | ast::TableFactor::Function { name, args, .. } => {
+                super::sequence::cast_relation_argument(name, args)
+            }
+            _ => {}
         }
         ControlFlow::Continue(())
     }

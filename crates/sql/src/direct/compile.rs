@@ -334,6 +334,7 @@ impl<'p> Builder<'p> {
                 queue: Default::default(),
                 order: Vec::new(),
                 source: Source::OneRow,
+                advisory: None,
                 after_lock: None,
                 waits,
                 may_leave: !waits && self.steps.iter().any(Step::may_take_long),
@@ -345,6 +346,7 @@ impl<'p> Builder<'p> {
                 lock: None,
             });
         };
+        let advisory = lock.and_then(|_| self.take_advisory_terms());
         let waits = self.steps.iter().any(Step::waits);
         if waits
             && (lock.is_some() && !self.calls_last(Scalar::waits)
@@ -367,6 +369,8 @@ impl<'p> Builder<'p> {
         if waiting.iter().any(Scalar::is_volatile) {
             return None;
         }
+        // Only the row executor finds the index of such a call.
+        let may_have_index = !waiting.is_empty() && self.definitions.have_calls();
         self.steps
             .splice(0..0, waiting.into_iter().map(Step::Filter));
         let condition = match conditions.len() {
@@ -407,7 +411,7 @@ impl<'p> Builder<'p> {
             short && (ordered || path.condition.is_none() || path.is_bounded())
         };
         // DataFusion cannot lock rows: a locking query stays here whatever it reads.
-        if !direct && lock.is_none() {
+        if (!direct || may_have_index && !path.is_point() && !self.repeated) && lock.is_none() {
             return None;
         }
         let volatile = self.steps.iter().any(Step::is_volatile)
@@ -419,6 +423,9 @@ impl<'p> Builder<'p> {
         if let Some(condition) = &path.condition {
             condition.collect_columns(&mut wanted);
         }
+        advisory
+            .iter()
+            .for_each(|it| it.collect_columns(&mut wanted));
         if !self.collect_columns(&mut wanted) {
             // The plan ends without a projection: all live columns, as the schema has them.
             let live: Vec<usize> = table.live_columns().map(|(position, _)| position).collect();
@@ -450,11 +457,37 @@ impl<'p> Builder<'p> {
             source: Source::Table { path, wanted },
             steps: self.steps,
             waits,
+            advisory,
             after_lock,
             streaming: streaming_now,
             plain,
             lock,
         })
+    }
+
+    /// Takes [`DirectQuery::advisory`] out of the steps, if the table's only filter has such terms.
+    fn take_advisory_terms(&mut self) -> Option<Scalar> {
+        let [Step::Filter(condition), rest @ ..] = &mut self.steps[..] else {
+            return None;
+        };
+        let is_advisory =
+            |it: &Scalar| matches!(it, Scalar::Call { function, .. } if function.is_advisory());
+        let is_routine =
+            |it: &Scalar| matches!(it, Scalar::Call { function, .. } if function.callee.is_some());
+        let terms = super::access::conjuncts(condition).iter().cloned();
+        let (taken, others): (Vec<_>, Vec<_>) =
+            terms.partition(|it| it.any(&mut |it| is_advisory(it)));
+        if taken.is_empty()
+            || condition.any(&mut |it| is_routine(it))
+            || rest.iter().any(|it| matches!(it, Step::Filter(_)))
+        {
+            return None;
+        }
+        match others.is_empty() {
+            true => drop(self.steps.remove(0)),
+            false => *condition = Scalar::And(others),
+        }
+        Some(Scalar::And(taken))
     }
 
     /// The terms of the first filters: those for the scan, and those that come after it, in their order. A call that waits may

@@ -73,7 +73,8 @@ impl Derived {
 }
 
 impl Definitions {
-    /// An index whose expressions cannot be compiled here, or call routines, is left out.
+    /// An index whose expressions cannot be compiled here is left out. So is one that calls routines, unless it is only read in its order:
+    /// a search tests its rows in a place where no call can wait.
     pub fn of(planner: &Planner<'_>, table: &Table) -> Definitions {
         let is_plain = |index: &Index| {
             let mut keys = index.columns.iter().map(|column| &column.key);
@@ -93,20 +94,21 @@ impl Definitions {
         // The statement makes none of these calls.
         planner.surrounding.calls = None;
         let live: Vec<usize> = table.live_columns().map(|(position, _)| position).collect();
-        let compile = |text: &str| {
+        let compile = |text: &str, index: &Index| {
             let schema = Planner::table_schema(table, &table.name).ok()?;
             let expr = parse_expression(text).ok()?;
             let (scalar, _) =
                 compile_over(&planner, &expr, &schema, &live, &mut Vec::new()).ok()??;
-            Some(scalar).filter(|it| !it.waits())
+            let may_wait = matches!(index.kind, IndexKind::Ordered | IndexKind::Covering);
+            Some(scalar).filter(|it| may_wait || !it.waits())
         };
         let defined = indexes.filter_map(|(index, descriptor)| {
             let keys = descriptor.columns.iter().map(|column| match &column.key {
                 IndexKey::Column(position) => Some(Scalar::Column(*position)),
-                IndexKey::Expression(text, _) => compile(text),
+                IndexKey::Expression(text, _) => compile(text, descriptor),
             });
             let predicate = match &descriptor.predicate {
-                Some(text) => Some(compile(text)?),
+                Some(text) => Some(compile(text, descriptor)?),
                 None => None,
             };
             Some(Definition {
@@ -116,6 +118,12 @@ impl Definitions {
             })
         });
         Definitions(Some(defined.collect()))
+    }
+
+    /// Whether an index calls a routine.
+    pub fn have_calls(&self) -> bool {
+        let defined = self.0.as_deref().unwrap_or_default().iter();
+        (defined.flat_map(|it| it.keys.iter().chain(&it.predicate))).any(Scalar::waits)
     }
 
     /// Whether [`Definitions::paths`] may find any for these terms.

@@ -14,7 +14,7 @@ use crate::query::planner::LockWait;
 use crate::table_codec::row_lock_error;
 use crate::waiting::settled;
 use std::collections::BTreeSet;
-use txn::kv::{Key, WaitPolicy};
+use txn::kv::{Key, Value, WaitPolicy};
 use txn::{LockedRow, Transaction};
 use types::{Datum, Result, Row};
 
@@ -127,7 +127,13 @@ impl Locking<'_> {
             if wanted == 0 {
                 break;
             }
-            if may_be_free && (wanted > 1 || enough == usize::MAX) {
+            if self.query.advisory.is_some() {
+                let value = self.transaction.get(key).await?;
+                if !Box::pin(self.passes_advisory(value.as_ref())).await? {
+                    self.pass_over(key);
+                    continue;
+                }
+            } else if may_be_free && (wanted > 1 || enough == usize::MAX) {
                 let next = keys[number..][..wanted].iter().cloned();
                 let next = self.transaction.far_rows(next, self.lock.mode);
                 self.transaction.lock_ahead(next, self.lock.mode).await?;
@@ -138,6 +144,19 @@ impl Locking<'_> {
             rows.extend(row);
         }
         Ok(())
+    }
+
+    /// Whether a row is there and meets [`DirectQuery::advisory`].
+    async fn passes_advisory(&mut self, value: Option<&Value>) -> Result<bool> {
+        let (Some(condition), Some(value)) = (&self.query.advisory, value) else {
+            return Ok(value.is_some());
+        };
+        self.ctx.pace().await?;
+        let (row, params) = (
+            decode_wanted(&self.path.codec, value, self.columns)?,
+            self.params,
+        );
+        settled(self.ctx, |ctx| condition.holds(&row, params, ctx)).await
     }
 
     /// Locks rows as they come, those of other nodes several at a time, and reads no more than [`Chosen::patience`] says.
@@ -287,7 +306,12 @@ impl Locking<'_> {
         let value = match locked.map_err(|it| row_lock_error(it, policy, &ctx.catalog, key))? {
             LockedRow::Skipped | LockedRow::Unchanged(None) => return Ok(None),
             LockedRow::Unchanged(Some(value)) => value,
-            LockedRow::Changed(Some(value)) if matches(path, &value, params, ctx)? => value,
+            LockedRow::Changed(Some(value))
+                if matches(path, &value, params, ctx)?
+                    && Box::pin(self.passes_advisory(Some(&value))).await? =>
+            {
+                value
+            }
             LockedRow::Changed(other) => {
                 self.is_gone |= other.is_none() && lock.wait == LockWait::Block;
                 self.transaction.let_go(key);

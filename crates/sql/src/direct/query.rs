@@ -52,6 +52,9 @@ pub struct DirectQuery {
     pub(super) steps: Vec<Step>,
     /// The steps have calls that are to be waited for; of a table, only those that work row by row.
     pub(super) waits: bool,
+    /// The terms of WHERE that take advisory locks, in a query that locks rows. A row is tested by them when its turn has come, before
+    /// it is locked.
+    pub(super) advisory: Option<Scalar>,
     /// The items of the select list that are computed only for rows that were locked.
     pub(super) after_lock: Option<fn(&Scalar) -> bool>,
     /// How many of the steps work row by row.

@@ -4,10 +4,12 @@ use super::change::Find;
 use super::insert::{Given, Source};
 use super::returning::Returning;
 use super::{DmlPlan, Work};
-use crate::catalog::descriptor::Table;
+use crate::catalog::Catalog;
+use crate::catalog::descriptor::{ObjectId, Table};
 use crate::explain::outline::Outline;
 use crate::explain::profile::{Part, address};
 use crate::explain::{Estimated, PlanNode};
+use std::collections::BTreeSet;
 use txn::kv::LockMode;
 use types::routine::Event;
 
@@ -23,6 +25,16 @@ impl DmlPlan {
             .chain(others)
             .map(|prepared| &prepared.lock_key[..])
             .chain(self.rules.iter().flat_map(|it| it.lock_keys()))
+    }
+
+    /// The tables that it reads or writes only as foreign keys make it. None are told apart if it has rules.
+    pub fn referring_tables(&self, catalog: &Catalog) -> BTreeSet<ObjectId> {
+        let all = self.set.tables().filter(|_| self.rules.is_none());
+        let mut all = BTreeSet::from_iter(all.map(|it| it.table.oid));
+        for own in catalog.with_descendants(&self.target.table) {
+            all.remove(&own.oid);
+        }
+        all
     }
 
     /// Its target has rows of its own, which lie in regions.

@@ -215,6 +215,7 @@ impl TracedQuery {
         let calls_on_demand = fetch.is_some()
             && in_order::has_own_effects(&query.plan)
             && in_order::can_take_turns(&query.plan);
+        query.is_read_in_part = true;
         query.takes_turns |=
             calls_on_demand || fetch.is_some() && in_order::has_acting_filter(&query.plan);
         let has_sets = query

@@ -352,3 +352,12 @@ pub fn check_option(
         ctx,
     )
 }
+
+/// 55006: a routine has changed a table that its statement is writing.
+pub fn in_use(table: &Table) -> Error {
+    let name = &table.name;
+    let message = format!(
+        "cannot alter \"{name}\" because it is being used by active queries in this session"
+    );
+    Error::new(SqlState::OBJECT_IN_USE, message)
+}

@@ -32,9 +32,14 @@ pub(crate) fn is_advisory(name: &str) -> bool {
 }
 
 impl ScalarFunction {
+    /// Whether it takes or releases advisory locks.
+    pub(crate) fn is_advisory(&self) -> bool {
+        is_advisory(self.name)
+    }
+
     /// Whether it is `pg_sleep`, or a function of advisory locks.
     pub(crate) fn blocks(&self) -> bool {
-        is_advisory(self.name) || self.name == "pg_sleep"
+        self.is_advisory() || self.name == "pg_sleep"
     }
 }
 

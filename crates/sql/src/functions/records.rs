@@ -27,6 +27,15 @@ pub(super) fn register(registry: &mut Registry) {
             false => construct(args)?,
         })
     });
+    d.strict("record of parent(record, record) record", |_, args| {
+        let (parent, child) = (&record(args, 0)?.row_type, record(args, 1)?);
+        let values = parent.fields().iter().map(|(name, _)| {
+            let at = child.row_type.position(name);
+            at.map(|at| child.values[at].clone())
+                .ok_or_else(|| Error::internal("a row lacks a column of its parent"))
+        });
+        Ok(parent.record(values.collect::<Result<_>>()?))
+    });
     d.strict("record field(record, int4) anyelement", |_, args| {
         let field = record(args, 0)?
             .values

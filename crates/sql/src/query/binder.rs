@@ -94,8 +94,6 @@ pub(crate) struct Binder<'p> {
     pub calls_routines: bool,
     /// It has [`super::locking_calls`], which do not count for `has_effects`.
     pub locks_by_calls: bool,
-    /// It stands in a routine that is not volatile, and calls that again.
-    pub calls_itself: bool,
     pub locking: Vec<Locking>,
     qualifiers: BTreeSet<String>,
     pub common_tables: Vec<CommonTable>,
@@ -144,8 +142,6 @@ pub(crate) struct Parts {
     pub calls_routines: bool,
     /// It has [`super::locking_calls`], which do not count for `has_effects`.
     pub locks_by_calls: bool,
-    /// It stands in a routine that is not volatile, and calls that again.
-    pub calls_itself: bool,
     pub locking: Vec<Locking>,
     pub acts: Option<&'static Action>,
 }
@@ -170,7 +166,6 @@ impl<'p> Binder<'p> {
             volatility: Volatility::Immutable,
             has_effects: false,
             locks_by_calls: false,
-            calls_itself: false,
             changes_settings: false,
             changes_built_in_settings: false,
             calls_routines: false,
@@ -211,7 +206,6 @@ impl<'p> Binder<'p> {
             volatility: self.volatility,
             has_effects: self.has_effects,
             locks_by_calls: self.locks_by_calls,
-            calls_itself: self.calls_itself,
             calls_routines: self.calls_routines,
             locking: self.locking,
             acts: self.acts,
@@ -395,7 +389,13 @@ impl<'p> Binder<'p> {
                 let record = self.coerce_built_in(typed, &SqlType::Record, explicit)?;
                 self.coerce_built_in(record, to, explicit)
             }
-            None => self.coerce_built_in(typed, to, explicit),
+            None => match to {
+                SqlType::Composite(parent) if self.is_row_below(&typed.ty, to) => {
+                    let arguments = vec![super::records::template(parent)?, typed];
+                    self.internal_call("record of parent", arguments, to.clone())
+                }
+                _ => self.coerce_built_in(typed, to, explicit),
+            },
         }
     }
 

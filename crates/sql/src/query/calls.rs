@@ -382,7 +382,7 @@ impl Binder<'_> {
         }
         let Some(chosen) = self.choose(overloads, &types, false)? else {
             return self.column_call(name, &arguments)?.ok_or_else(|| {
-                let refusal = |given| super::missing::argument(self.planner, name, given);
+                let refusal = |given| super::missing::argument(name, given);
                 (types.iter().find_map(refusal)).unwrap_or_else(|| undefined_function(name, &types))
             });
         };

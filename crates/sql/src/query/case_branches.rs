@@ -28,30 +28,63 @@ impl Branches {
         wanted.clone()
     }
 
+    /// A subquery that runs for each row as a CASE of its own, which keeps its condition when it is taken out of the expression.
+    pub fn in_branch(&self, subquery: Expr) -> Expr {
+        let is_for_each_row =
+            subquery_in(&subquery).is_some_and(|it| !it.outer_ref_columns.is_empty());
+        match self.wanted(&subquery).filter(|_| is_for_each_row) {
+            Some(wanted) => Expr::Case(Case::new(
+                None,
+                vec![(wanted.into(), subquery.into())],
+                None,
+            )),
+            None => subquery,
+        }
+    }
+
     fn walk(&mut self, expr: &Expr, wanted: Option<&Expr>) {
         if subquery_in(expr).is_some() {
             match self.0.iter_mut().find(|(known, _)| known == expr) {
                 // One answer serves several places.
-                Some((_, known)) => *known = None,
+                Some((_, known)) => {
+                    let both = known.take().zip(wanted.cloned());
+                    *known = both.map(|(a, b)| binary_expr(a, Operator::Or, b));
+                }
                 None => self.0.push((expr.clone(), wanted.cloned())),
             }
             return;
         }
-        let Expr::Case(case) = expr else {
-            return self.walk_children(expr, wanted);
+        let is_plain = |it: &Expr| !contains_subquery(it) && !it.is_volatile();
+        let case = match expr {
+            Expr::Case(case) => case,
+            // Its arguments are computed only for the rows that pass its FILTER.
+            Expr::AggregateFunction(call)
+                if call.params.filter.as_deref().is_some_and(is_plain) =>
+            {
+                return self.walk_children(expr, call.params.filter.as_deref());
+            }
+            _ => return self.walk_children(expr, wanted),
         };
-        let mut conditions = case
-            .expr
+        if !case.expr.as_deref().is_none_or(is_plain) {
+            return self.walk_children(expr, wanted);
+        }
+        // Only these conditions can be tested before the subqueries run.
+        let plain = case
+            .when_then_expr
             .iter()
-            .chain(case.when_then_expr.iter().map(|(w, _)| w));
-        if conditions.any(|w| contains_subquery(w) || w.is_volatile()) {
-            return self.walk_children(expr, None);
+            .take_while(|(it, _)| is_plain(it));
+        let (first, later) = case.when_then_expr.split_at(plain.count());
+        if first.is_empty() {
+            return self.walk_children(expr, wanted);
         }
-        for (branch, (_, value)) in case.when_then_expr.iter().enumerate() {
-            self.walk(value, Some(&taken(case, Some(branch), wanted)));
+        let known = Case::new(case.expr.clone(), first.to_vec(), None);
+        for (branch, (_, value)) in first.iter().enumerate() {
+            self.walk(value, Some(&taken(&known, Some(branch), wanted)));
         }
-        if let Some(value) = &case.else_expr {
-            self.walk(value, Some(&taken(case, None, wanted)));
+        let otherwise = taken(&known, None, wanted);
+        let rest = later.iter().flat_map(|(when, then)| [when, then]);
+        for part in rest.chain(&case.else_expr) {
+            self.walk(part, Some(&otherwise));
         }
     }
 
@@ -75,7 +108,11 @@ fn taken(case: &Case, branch: Option<usize>, outer: Option<&Expr>) -> Expr {
         Some(flag(branch.is_none())),
     ));
     match outer {
-        Some(outer) => binary_expr(outer.clone(), Operator::And, own),
+        // With AND, its conditions might be tested where it is not reached.
+        Some(outer) => {
+            let reached = vec![(Box::new(outer.clone()), Box::new(own))];
+            Expr::Case(Case::new(None, reached, Some(flag(false))))
+        }
         None => own,
     }
 }

@@ -570,11 +570,6 @@ impl Binder<'_> {
             if let Some(refusal) = super::missing::cast(&value.ty, to) {
                 return Err(refusal);
             }
-            if to.is_record()
-                && let Some(refusal) = super::missing::child_row(self.planner.catalog, &value.ty)
-            {
-                return Err(refusal);
-            }
             return Err(Error::new(
                 SqlState::CANNOT_COERCE,
                 format!(

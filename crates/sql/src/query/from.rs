@@ -5,7 +5,7 @@ use super::common_rows::reads_working_table;
 use super::errors::from_datafusion;
 use super::expressions::Site;
 use super::from_order;
-use super::in_order::{is_volatile, is_volatile_call};
+use super::in_order::{is_routine_call, is_volatile, is_volatile_call};
 use super::later::later_name;
 use super::names::{fold, object_name};
 use super::nested::{free_references, names_any, subquery_in};
@@ -281,7 +281,7 @@ impl Binder<'_> {
         };
         // A join cannot wait for such a call or subquery, so the side that may be missing is read for each row of the other.
         let mut waits = has_for_pairs(is_volatile_call);
-        if waits || has_for_pairs(|it| subquery_in(it).is_some()) {
+        if waits || has_for_pairs(|it| subquery_in(it).is_some() || is_routine_call(it)) {
             let side = match kind {
                 JoinType::Left => &mut right.plan,
                 _ => &mut left_plan,

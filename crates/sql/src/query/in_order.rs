@@ -34,6 +34,7 @@ use datafusion::execution::SessionState;
 use datafusion::logical_expr::{Expr, Filter, LogicalPlan};
 use datafusion::physical_plan::ExecutionPlan;
 use placing::place;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use types::{Datum, SqlType};
 
@@ -185,8 +186,35 @@ pub(super) fn is_volatile_call(expr: &Expr) -> bool {
         if FunctionUdf::of(&call.func).is_some_and(|it| is_volatile_routine(&it.function)))
 }
 
+/// The same for any routine that may need the session.
+pub(super) fn is_routine_call(expr: &Expr) -> bool {
+    matches!(expr, Expr::ScalarFunction(call)
+        if FunctionUdf::of(&call.func).is_some_and(|it| it.function.callee.is_some() && it.function.waits()))
+}
+
 pub(crate) fn calls_volatile_routine(plan: &LogicalPlan) -> bool {
     plan_has_call(plan, is_volatile_routine)
+}
+
+/// Whether a query, or a WITH query that it reads, takes or releases advisory locks.
+pub(crate) fn has_advisory_call(plan: &LogicalPlan) -> bool {
+    let (mut left, mut seen) = (vec![plan.clone()], BTreeSet::new());
+    while let Some(next) = left.pop() {
+        if plan_has_call(&next, ScalarFunction::is_advisory) {
+            return true;
+        }
+        let walked = next.apply_throughout(|node| {
+            if let LogicalPlan::TableScan(scan) = node
+                && let Some(query) = super::common_rows::query_of(&scan.source)
+                && seen.insert(scan.table_name.to_string())
+            {
+                left.push(query.clone());
+            }
+            Ok(TreeNodeRecursion::Continue)
+        });
+        debug_assert!(walked.is_ok(), "the walk itself cannot fail");
+    }
+    false
 }
 
 /// Whether a query can make its calls for one row at a time. The parts of a union run by themselves.

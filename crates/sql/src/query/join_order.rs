@@ -10,6 +10,7 @@
 
 use super::barrier::PassHarmless;
 use super::decorrelation::LateralJoins;
+use super::distinct_keys;
 use super::errors::external;
 use super::separate_lists::SeparateLists;
 use datafusion::common::tree_node::Transformed;
@@ -45,11 +46,17 @@ pub(crate) fn optimizer_rules() -> Vec<Arc<dyn OptimizerRule + Send + Sync>> {
         let place = rules.iter_mut().find(|it| it.name() == name);
         *place.expect("DataFusion has the rule that is replaced") = rule;
     }
-    let simplified = rules
-        .iter()
-        .position(|it| it.name() == SeparateLists.name());
-    let simplified = simplified.expect("it has just taken its place");
-    rules.insert(simplified + 1, Arc::new(super::date_bounds::DateBounds));
+    let added: [(&str, Arc<dyn OptimizerRule + Send + Sync>); 2] = [
+        (
+            SeparateLists.name(),
+            Arc::new(super::date_bounds::DateBounds),
+        ),
+        (distinct_keys::AFTER, Arc::new(distinct_keys::DistinctKeys)),
+    ];
+    for (after, rule) in added {
+        let place = rules.iter().position(|it| it.name() == after);
+        rules.insert(place.expect("the rule before it is there") + 1, rule);
+    }
     let ending = |rule| -> Arc<dyn OptimizerRule + Send + Sync> { Arc::new(Ending(rule)) };
     rules.into_iter().map(ending).collect()
 }

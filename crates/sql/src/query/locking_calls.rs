@@ -92,6 +92,7 @@ impl Binder<'_> {
             returns: SqlType::Composite(CompositeType::anonymous(fields.collect())),
             evaluation: Evaluation::Session,
             may_be_denied: false,
+            only_reads: false,
             body: None,
         };
         let resolved = Resolved {

@@ -1,9 +1,6 @@
 //! Names that PostgreSQL has for what is not supported. They are refused as such, and not as if they were misspelt.
 
-use super::Planner;
 use super::provider::ROW_KEY;
-use crate::catalog::Catalog;
-use crate::catalog::row_types::relation_of_rows;
 use types::{Error, SqlType};
 
 /// A feature, and the functions with which its use begins.
@@ -115,25 +112,13 @@ pub(crate) fn column(name: &str) -> Option<Error> {
 }
 
 /// Of a call that was not found, and one of its arguments.
-pub(super) fn argument(planner: &Planner<'_>, function: &str, given: &SqlType) -> Option<Error> {
-    if function.contains("multirange") && given.as_made_range().is_some() {
-        return Some(multirange(function));
-    }
-    let mut routines = planner.catalog.routines(planner.database);
-    routines.find(|it| it.name == function)?;
-    child_row(planner.catalog, given)
+pub(super) fn argument(function: &str, given: &SqlType) -> Option<Error> {
+    (function.contains("multirange") && given.as_made_range().is_some())
+        .then(|| multirange(function))
 }
 
 pub(super) fn multirange(name: &str) -> Error {
     Error::unsupported(format!("the multirange of a user's range type ({name})"))
-}
-
-/// Of a cast or a call that was not found: with a row of a table that inherits, PostgreSQL may take it as its parent's.
-pub(super) fn child_row(catalog: &Catalog, given: &SqlType) -> Option<Error> {
-    let child = catalog.table(relation_of_rows(given)?)?;
-    let parent = catalog.parents(child).next()?;
-    let what = format!("taking a row of {} as one of {}", child.name, parent.name);
-    Some(Error::unsupported(what))
 }
 
 #[cfg(test)]

@@ -40,7 +40,7 @@ use datafusion::logical_expr::{
 };
 use finding::has_subquery;
 use joinable::{is_told_by_marks, runs_in_filter};
-use lateral::settle_outer_join;
+use lateral::{calls_for_pairs, settle_outer_join};
 use projected::{When, in_projection};
 use std::sync::Arc;
 use types::Result;
@@ -54,7 +54,7 @@ const VALUE: &str = "compared value#";
 pub(crate) fn settle(plan: LogicalPlan) -> Result<LogicalPlan> {
     let mut any = false;
     plan.apply_throughout(|node| {
-        any |= has_subquery(node);
+        any |= has_subquery(node) || calls_for_pairs(node);
         Ok(match any {
             true => TreeNodeRecursion::Stop,
             false => TreeNodeRecursion::Continue,
@@ -70,7 +70,7 @@ pub(crate) fn settle(plan: LogicalPlan) -> Result<LogicalPlan> {
 
 fn settle_plan(plan: LogicalPlan, names: &mut usize) -> DfResult<LogicalPlan> {
     plan.transform_up(|node| {
-        if has_subquery(&node) {
+        if has_subquery(&node) || calls_for_pairs(&node) {
             settle_node(node, names).map(Transformed::yes)
         } else {
             Ok(Transformed::no(node))
@@ -356,12 +356,13 @@ fn hoist(
     let preserver = NamePreserver::new(&node);
     let mut exprs = Vec::new();
     for expr in node.expressions() {
-        let name = preserver.save(&expr);
+        let (name, branches) = (preserver.save(&expr), Branches::of(&expr));
         let expr = expr
             .transform_down(|e| {
                 if subquery_in(&e).is_none() || keep(&e) {
                     return Ok(Transformed::no(e));
                 }
+                let e = branches.in_branch(e);
                 let column = match known.iter().find(|(from, _)| *from == e) {
                     Some((_, column)) => column.clone(),
                     None => {

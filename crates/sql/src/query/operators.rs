@@ -144,7 +144,20 @@ impl<'p> Binder<'p> {
             let message = "cannot compare rows of zero length";
             return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
-        let pairs = Vec::from_iter(left.into_iter().zip(right));
+        let mut pairs = Vec::from_iter(left.into_iter().zip(right));
+        let mut operator = operator;
+        // `($1, $2) > (a, b)`: indexes look for the columns on the left.
+        if let Some(swapped) = operator.swap()
+            && matches!(&pairs[0], (value, Typed { expr: Expr::Column(_), .. }) if !value.expr.any_column_refs())
+            && pairs
+                .iter()
+                .all(|(l, r)| !l.expr.is_volatile() && !r.expr.is_volatile())
+        {
+            // An error names the sides as they were written.
+            self.row_comparison(&pairs, operator)?;
+            pairs.iter_mut().for_each(|(l, r)| std::mem::swap(l, r));
+            operator = swapped;
+        }
         let expr = self.row_comparison(&pairs, operator)?;
         Ok(Typed::new(expr, SqlType::Bool))
     }

@@ -57,6 +57,8 @@ pub struct AnalyzedQuery {
     pub has_effects: bool,
     /// A row is computed only when the one before has been taken, so that routines see what was done with that.
     pub takes_turns: bool,
+    /// Its reader may stop before the last row, by a LIMIT or a cursor that is not in the plan.
+    pub is_read_in_part: bool,
     /// FOR UPDATE and its kin, in the order written.
     pub locking: Vec<Locking>,
 }
@@ -208,13 +210,13 @@ impl<'a> Planner<'a> {
             .collect();
         let parts = binder.finish();
         let plan = super::nested::settle(bound.plan.clone())?;
+        let has_other_effects = parts.has_effects
+            && !parts.calls_routines
+            && !super::in_order::has_advisory_call(&bound.plan);
         let row_plans = Arc::new(RowPlans::new(
             bound.plan,
             super::nested::runs_for_each_row(&plan),
-            parts.has_effects && !parts.calls_routines
-                || parts.calls_itself
-                || parts.acts.is_some()
-                || !parts.locking.is_empty(),
+            has_other_effects || parts.acts.is_some() || !parts.locking.is_empty(),
         ));
         if let Some(acts) = parts.acts {
             super::actions::check_places(&plan, acts)?;
@@ -223,6 +225,7 @@ impl<'a> Planner<'a> {
             row_plans,
             takes_turns: (parts.has_effects || parts.locks_by_calls)
                 && super::in_order::may_end_early(&plan),
+            is_read_in_part: false,
             plan,
             columns,
             untyped,

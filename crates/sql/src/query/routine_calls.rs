@@ -422,11 +422,14 @@ impl Binder<'_> {
         // Nothing is gained for a value that is computed once.
         if !is_recursive && (is_table || !is_ahead && (has_rows || self.bodies.level > 0)) {
             callee.body = self.body_of(&callee, is_in_from);
+            callee.only_reads = routine.volatility == Volatility::Volatile
+                && (callee.body.is_some() || self.counts_as_stable(&callee));
         }
-        self.bodies.may_raise |= routine.language == Language::Plpgsql;
-        let volatility = match (&callee.body, routine.volatility) {
-            (Some(_), Volatility::Volatile) => Volatility::Stable,
-            (_, declared) => declared,
+        self.bodies.has_volatile |= callee.only_reads;
+        self.bodies.may_raise |= routine.language == Language::Plpgsql && !callee.only_reads;
+        let volatility = match callee.only_reads {
+            true => Volatility::Stable,
+            false => routine.volatility,
         };
         self.saw_volatility(volatility);
         let call = call_of(callee.clone(), volatility, arguments);
@@ -459,7 +462,6 @@ impl Binder<'_> {
         if super::locking_calls::is_one(&callee) {
             self.locks_by_calls = true;
         } else {
-            self.calls_itself |= is_recursive && volatility != Volatility::Volatile;
             self.has_effects |= is_recursive || volatility == Volatility::Volatile;
         }
         Ok(call)

@@ -18,7 +18,7 @@ use types::routine::{Mode, RoutineKind};
 use types::{Error, Result, SqlState, SqlType};
 
 /// These are syntax. A routine with such a name is called in quotes or with its schema.
-const KEYWORDS: [&str; 15] = [
+pub(super) const KEYWORDS: [&str; 15] = [
     "coalesce",
     "current_catalog",
     "current_date",

@@ -12,6 +12,7 @@ use crate::catalog::lesser::Cast;
 use crate::catalog::row_types::relation_of_rows;
 use crate::direct::Scalar;
 use crate::functions::ScalarFunction;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use types::{Datum, Error, Result, SqlType};
 
@@ -51,6 +52,26 @@ impl<'p> Binder<'p> {
         can_cast(from, to, context)
             || self.user_cast(from, to, context).is_some()
             || self.is_typed_row(from, to)
+            || self.is_row_below(from, to)
+    }
+
+    /// Whether both are row types of tables, and the first is a partition of the second or inherits from it, at any distance.
+    pub(super) fn is_row_below(&self, from: &SqlType, to: &SqlType) -> bool {
+        let catalog = self.planner.catalog;
+        let table = |of: &SqlType| catalog.table(relation_of_rows(of).filter(|_| of.is_record())?);
+        let (Some(child), Some(parent)) = (table(from), table(to)) else {
+            return false;
+        };
+        let (mut left, mut seen) = (vec![child], BTreeSet::new());
+        while let Some(next) = left.pop() {
+            let above = catalog
+                .with_ancestors(next)
+                .skip(1)
+                .take(1)
+                .chain(catalog.parents(next));
+            left.extend(above.filter(|it| seen.insert(it.oid)));
+        }
+        seen.contains(&parent.oid)
     }
 
     /// Whether it is the row type of a table OF that type, for whose values its rows may stand.

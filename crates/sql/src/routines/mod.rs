@@ -26,7 +26,7 @@ mod variables;
 
 pub use declared::XMIN_VARIABLES;
 pub use declared::program;
-pub use queue::{CallQueue, Firing, Request};
+pub use queue::{CallQueue, Defined, Firing, Request};
 pub use variables::Variables;
 
 use crate::catalog::Catalog;
@@ -55,6 +55,8 @@ pub struct Callee {
     pub evaluation: Evaluation,
     /// The role of the plan may not call it, which is an error only if it comes to that.
     pub may_be_denied: bool,
+    /// It is VOLATILE and counts as STABLE in its statement: see [`crate::query::routine_reads`].
+    pub only_reads: bool,
     /// What the row executor may run in the place of the call.
     pub body: Option<Arc<crate::query::routine_bodies::Body>>,
 }
@@ -133,6 +135,7 @@ impl Callee {
             },
             evaluation: Evaluation::Session,
             may_be_denied: false,
+            only_reads: false,
             body: None,
         })
     }
@@ -147,7 +150,7 @@ impl Callee {
     /// Whether an execution that calls it may begin again: see `replay`.
     pub fn can_be_replayed(&self) -> bool {
         matches!(self.evaluation, Evaluation::Session)
-            && (self.routine.volatility != Volatility::Volatile || self.body.is_some())
+            && (self.routine.volatility != Volatility::Volatile || self.only_reads)
     }
 
     /// Its value within an expression.

@@ -2,6 +2,7 @@
 
 use super::Callee;
 use crate::access::Actor;
+use crate::catalog::Catalog;
 use crate::catalog::descriptor::ObjectId;
 use crate::catalog::routines::Trigger;
 use crate::context::{ReadView, StatementContext};
@@ -11,6 +12,7 @@ use crate::waiting::settled;
 use futures::FutureExt;
 use futures::channel::{mpsc, oneshot};
 use parking_lot::Mutex;
+use std::collections::BTreeSet;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use txn::Transaction;
@@ -32,8 +34,16 @@ pub struct CallQueue {
     pub answers: super::replay::Answers,
     /// A routine has run beside definitions, deferred checks or cursors, which would not go back with the transaction's writes.
     pub is_beyond_undo: AtomicBool,
+    /// What the transaction had defined when the last volatile routine ended, if anything.
+    pub defined: Mutex<Option<Defined>>,
     /// While a routine runs, who waits for its end: at most one for each scan of the plan.
     running: Mutex<Option<Vec<oneshot::Sender<()>>>>,
+}
+
+/// The catalog as a transaction sees it, and the objects that it has changed itself.
+pub struct Defined {
+    pub catalog: Arc<Catalog>,
+    pub changed: BTreeSet<ObjectId>,
 }
 
 pub struct Request {
@@ -75,6 +85,7 @@ impl CallQueue {
             actor: Mutex::default(),
             answers: Default::default(),
             is_beyond_undo: AtomicBool::new(false),
+            defined: Mutex::default(),
             running: Mutex::default(),
         };
         (Arc::new(queue), receiver)

@@ -10,11 +10,12 @@
 use super::Callee;
 use crate::context::StatementContext;
 use parking_lot::Mutex;
+use rustc_hash::FxHashMap;
 use std::sync::Arc;
 use types::{Datum, Error, Result, Row};
 
-/// Each repeats the work before it.
-const MAX_CALLS: usize = 32;
+/// Each repeats the work before it, so the executor usually gives up sooner.
+const MAX_CALLS: usize = 1024;
 /// Of the arguments of one call, which each attempt compares again, and of all values.
 const MAX_ARGUMENT_BYTES: usize = 8 << 10;
 const MAX_VALUE_BYTES: usize = 32 << 20;
@@ -28,13 +29,15 @@ pub struct Wanted(Mutex<Option<(Arc<Callee>, Row)>>);
 
 /// Those of one execution.
 #[derive(Default)]
-pub struct Answers(Mutex<Vec<Answer>>);
+pub struct Answers(Mutex<Kept>);
 
-struct Answer {
-    callee: Arc<Callee>,
-    /// As printed: so NaN is equal to itself, and 1.0 differs from 1.00.
-    arguments: String,
-    value: Datum,
+#[derive(Default)]
+struct Kept {
+    /// By the address of the callee, which stays with its values. Arguments are as printed: so NaN is equal to itself, and 1.0 differs
+    /// from 1.00.
+    values: FxHashMap<usize, (Arc<Callee>, FxHashMap<String, Datum>)>,
+    count: usize,
+    bytes: usize,
 }
 
 /// Whether an attempt has ended only for want of an answer.
@@ -61,34 +64,36 @@ impl Wanted {
         let printed = format!("{arguments:?}");
         let value = ctx.call(&callee, arguments, None).await?;
         ctx.cancel.check()?;
-        queue.answers.0.lock().push(Answer {
-            callee,
-            arguments: printed,
-            value,
-        });
+        queue.answers.add(callee, printed, value);
         Ok(true)
     }
 }
 
 impl Answers {
     pub fn find(&self, callee: &Arc<Callee>, arguments: &[Datum]) -> Option<Datum> {
-        let all = self.0.lock();
-        let own = all.iter().filter(|it| Arc::ptr_eq(&it.callee, callee));
-        let mut own = own.peekable();
-        own.peek().filter(|_| is_small(arguments))?;
-        let printed = format!("{arguments:?}");
-        Some(own.find(|it| it.arguments == printed)?.value.clone())
+        let kept = self.0.lock();
+        let (_, values) = kept.values.get(&Arc::as_ptr(callee).addr())?;
+        let printed = is_small(arguments).then(|| format!("{arguments:?}"))?;
+        values.get(&printed).cloned()
     }
 
     /// Another execution begins, perhaps at another snapshot.
     pub fn forget(&self) {
-        self.0.lock().clear();
+        *self.0.lock() = Kept::default();
+    }
+
+    fn add(&self, callee: Arc<Callee>, arguments: String, value: Datum) {
+        let mut kept = self.0.lock();
+        kept.count += 1;
+        kept.bytes += arguments.len() + value.memory_size();
+        let own = kept.values.entry(Arc::as_ptr(&callee).addr());
+        let (_, values) = own.or_insert_with(|| (callee, FxHashMap::default()));
+        values.insert(arguments, value);
     }
 
     fn is_full(&self) -> bool {
-        let all = self.0.lock();
-        let bytes: usize = all.iter().map(|it| it.value.memory_size()).sum();
-        all.len() >= MAX_CALLS || bytes > MAX_VALUE_BYTES
+        let kept = self.0.lock();
+        kept.count >= MAX_CALLS || kept.bytes > MAX_VALUE_BYTES
     }
 }
 

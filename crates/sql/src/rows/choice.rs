@@ -14,6 +14,7 @@ use super::tables::Tables;
 use crate::context::StatementContext;
 use crate::direct::scalar::is_large;
 use crate::explain::profile::Part;
+use crate::query::catalog_cache::CatalogSource;
 use crate::query::{AnalyzedQuery, Runtime, virtual_table};
 use crate::response::RowSource;
 use crate::routines::replay::{self, Wanted};
@@ -48,6 +49,11 @@ const LEAST_DETOUR: f64 = 100_000.0;
 const REPLAYS_BEFORE_STAGES: usize = 3;
 /// A plan that cannot be given up after its calls is not chosen for more, whatever DataFusion would take.
 const MAX_ACTING_WORK: f64 = 200_000.0;
+/// The same for one with advisory locks, each of which repeats the work before it: some 200 locks.
+const MAX_LOCKING_WORK: f64 = 20_000.0;
+/// So many calls of routines are replayed whatever that takes, and more until the attempts have lost so much work.
+const SURE_REPLAYS: usize = 32;
+const MAX_REPLAYED_WORK: f64 = 100_000.0;
 /// How often a plan's statistics are looked at.
 const CHECK_MICROS: i64 = 1_000_000;
 /// After two executions in a row that were given up, only one in so many is tried.
@@ -183,22 +189,33 @@ impl<'a> Request<'a> {
             }),
             Verdict::Refused(_) => Outcome::Unsupported,
             // The direct executor may have a way.
-            Verdict::Costly(kept) if kept.plan.acts => Outcome::Unsupported,
+            Verdict::Costly(kept) if kept.plan.has_effects() => Outcome::Unsupported,
             _ => Outcome::TooMany,
         })
     }
 
     /// Whether all calls may be made now, and nothing can force the execution to DataFusion afterwards.
-    fn allows_stages(&self, plan: &Plan, of: &RowPlans) -> bool {
+    fn allows_effects(&self, of: &RowPlans) -> bool {
         let is_subplan = !std::ptr::eq(of, Arc::as_ptr(&self.query.row_plans));
-        let (queue, parts) = (self.ctx.queue.as_ref(), self.ctx.parts.as_ref());
-        let is_lent = || queue.is_none_or(|it| !it.lent.lock().has_ended());
-        plan.stages.is_some()
-            && self.rows == usize::MAX
-            && !self.query.takes_turns
+        let parts = self.ctx.parts.as_ref();
+        self.rows == usize::MAX
             && !is_subplan
             && (of.tables().common.is_empty() || parts.is_none_or(|it| it.common_rows().is_none()))
+    }
+
+    fn allows_stages(&self, plan: &Plan, of: &RowPlans) -> bool {
+        let queue = self.ctx.queue.as_ref();
+        let is_lent = || queue.is_none_or(|it| !it.lent.lock().has_ended());
+        plan.stages.is_some()
+            && self.allows_effects(of)
+            && !self.query.takes_turns
             && (!plan.calls_routines || is_lent())
+    }
+
+    fn allows_locks(&self, of: &RowPlans, catalogs: &[CatalogSource]) -> bool {
+        self.allows_effects(of)
+            && !self.query.is_read_in_part
+            && catalogs.iter().all(|it| !it.is_outdated)
     }
 
     /// For EXPLAIN: it is planned, and does not run.
@@ -341,7 +358,9 @@ impl RowPlans {
                 || !has_rows && kept.has_large_value(params)
             {
                 return Ok(Verdict::Refused("large values"));
-            } else if kept.plan.acts && !may_stage {
+            } else if kept.plan.acts && !may_stage
+                || kept.plan.takes_locks && !request.allows_locks(self, &catalogs)
+            {
                 return Ok(Verdict::Refused("effects"));
             } else if !kept.is_cheaper(ctx) {
                 return Ok(Verdict::Costly(kept));
@@ -353,7 +372,7 @@ impl RowPlans {
             let limits = kept.limits(ctx, is_second);
             // The same plan would run into the same limit again.
             let attempt = Some([kept.plan.work, limits.rival].map(f64::to_bits));
-            if attempt == exceeded && !kept.plan.acts {
+            if attempt == exceeded && !kept.plan.has_effects() {
                 break;
             }
             match kept.run(&given, &mut reads, limits, may_stage).await {
@@ -372,7 +391,7 @@ impl RowPlans {
                     catalogs[number] = Box::pin(current).await?;
                 }
                 // The direct executor may have a way.
-                Err(_) if kept.plan.acts => return Ok(Verdict::Refused("effects")),
+                Err(_) if kept.plan.has_effects() => return Ok(Verdict::Refused("effects")),
                 Err(_) => break,
             }
         }
@@ -421,6 +440,7 @@ impl RowPlans {
             params: request.params.get(..types.len()).unwrap_or_default(),
             statistics: &statistics,
             catalogs: given.catalogs,
+            common: &self.tables().common,
             made: Default::default(),
         };
         let plan = |runs_bodies| planner(runs_bodies).plan(&self.bound, types, request.rows);
@@ -432,7 +452,7 @@ impl RowPlans {
             _ => plan(false)?,
         };
         self.calls_routines
-            .store(plan.calls_routines || plan.acts, Relaxed);
+            .store(plan.calls_routines || plan.has_effects(), Relaxed);
         if self.repeats {
             plan.batch_work = f64::INFINITY;
         } else if self.tables().has_recursion {
@@ -487,7 +507,9 @@ impl Kept {
     }
 
     fn rival_work(&self, ctx: &StatementContext) -> f64 {
-        if ctx.settings.executor == Executor::Rows {
+        if self.plan.takes_locks {
+            MAX_LOCKING_WORK
+        } else if ctx.settings.executor == Executor::Rows {
             f64::INFINITY
         } else if self.plan.acts {
             self.plan.batch_work.min(MAX_ACTING_WORK)
@@ -526,7 +548,7 @@ impl Kept {
         view.shards.catch_up(&spans, view.at, saving)
     }
 
-    /// After a stage has acted, it ends only with an answer or with [`Stop::Failed`].
+    /// After a stage has acted or a lock was asked for, it ends only with an answer or with [`Stop::Failed`].
     async fn run(
         &self,
         given: &Given<'_>,
@@ -540,13 +562,14 @@ impl Kept {
             .as_ref()
             .filter(|_| may_stage)
             .map(|it| Staged::new(it, self.plan.acts));
-        let mut flow = self.make_attempts(given, reads, limits, &mut staged).await;
+        let mut draws = Draws::default();
+        let mut flow = (self.make_attempts(given, reads, &mut draws, limits, &mut staged)).await;
         let waits = std::mem::take(&mut reads.waits);
         if let Ok(answer) = &mut flow {
             waits.add_to(&mut answer.measured);
         }
         flow.map_err(|stop| match stop {
-            _ if !staged.as_ref().is_some_and(Staged::has_acted) => stop,
+            _ if !draws.has_acted && !staged.as_ref().is_some_and(Staged::has_acted) => stop,
             Stop::Failed(_) => stop,
             Stop::TooMuchMemory => Error::new(SqlState::OUT_OF_MEMORY, "out of memory").into(),
             _ => Error::internal("a query was given up after its calls").into(),
@@ -558,6 +581,7 @@ impl Kept {
         &self,
         given: &Given<'_>,
         reads: &mut Reads,
+        draws: &mut Draws,
         mut limits: Limits,
         staged: &mut Option<Staged<'_>>,
     ) -> Flow<Answer> {
@@ -569,7 +593,6 @@ impl Kept {
             ctx: ctx.as_deref().unwrap_or(given.ctx),
             ..*given
         };
-        let mut draws = Draws::default();
         let mut catch_up_from = CATCH_UP_WORK;
         let (mut replays, mut may_give_up) = (0, true);
         while !may_give_up || reads.exchanges <= MAX_EXCHANGES || reads.detour < CHAIN_DETOUR {
@@ -586,7 +609,7 @@ impl Kept {
                 &self.plan,
                 given,
                 reads,
-                &mut draws,
+                draws,
                 staged
                     .as_ref()
                     .filter(|_| self.plan.acts || replays >= REPLAYS_BEFORE_STAGES),
@@ -607,9 +630,14 @@ impl Kept {
                     reads.waits.divide(timer.nanos(), asked);
                 }
                 Err(Stop::Failed(error)) if replay::is_wanted(&error) => match &wanted {
+                    _ if replays >= SURE_REPLAYS && reads.replayed > MAX_REPLAYED_WORK => break,
                     Some(wanted) if Box::pin(wanted.answer(given.ctx)).await? => replays += 1,
                     _ => break,
                 },
+                Err(Stop::Locks(lock)) => {
+                    (may_give_up, limits) = (false, Limits::NONE);
+                    Box::pin(draws.take_lock(*lock, given.ctx)).await?;
+                }
                 Err(Stop::Gathered(input)) => {
                     if self.plan.acts {
                         (may_give_up, limits) = (false, Limits::NONE);

@@ -2,6 +2,7 @@
 
 use super::plan::Output;
 use super::stages::{self, Sites, Stages};
+use super::tables::Common;
 use super::value::Slot;
 use super::{cost, optimize::Demand};
 use crate::context::StatementContext;
@@ -34,6 +35,8 @@ pub struct Plan {
     /// It has calls that only its stages can make.
     pub acts: bool,
     pub stages: Option<Stages>,
+    /// It has advisory locks, which are taken between attempts.
+    pub takes_locks: bool,
     /// What it is expected to take, and what DataFusion would.
     pub work: f64,
     pub batch_work: f64,
@@ -41,6 +44,11 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// It makes calls after which an execution cannot change its plan or its executor.
+    pub fn has_effects(&self) -> bool {
+        self.acts || self.takes_locks
+    }
+
     /// Whether DataFusion is the way out if it needs much memory: not where that would take many times as long.
     pub fn may_move(&self) -> bool {
         const FAR_LONGER: f64 = 10.0;
@@ -60,6 +68,8 @@ pub enum Origin {
     Computed,
     Table(Arc<TableStatistics>, usize),
     Catalog(Arc<CatalogRows>, usize),
+    /// The number of a row in a window's partition of about so many.
+    Number(f64),
 }
 
 /// The columns of a bound plan, and their slots.
@@ -72,6 +82,7 @@ pub struct Planner<'a> {
     /// By data id.
     pub statistics: &'a [(u32, Arc<TableStatistics>)],
     pub catalogs: &'a [CatalogSource],
+    pub common: &'a [Common],
     /// The bodies of SQL functions take the place of their calls.
     pub runs_bodies: bool,
     pub made: Made,
@@ -113,6 +124,9 @@ pub struct Made {
     pub reads_settings: bool,
     /// The slots of all draws that lock rows.
     pub locking: Vec<Slot>,
+    /// There are draws of advisory locks, and the slots of those that have no LIMIT above them so far.
+    pub takes_locks: bool,
+    pub unlimited_locks: Vec<Slot>,
     /// Rows that DataFusion would read of each table, by its first slot.
     pub batch_rows: BTreeMap<Slot, f64>,
     /// Its work for each row of a table in conditions that an index would spare, by the table's first slot.
@@ -137,6 +151,13 @@ impl Planner<'_> {
             self.slot(parameter.clone(), Origin::Computed);
         }
         let bound = self.relation(query)?;
+        if !self.made.unlimited_locks.is_empty() {
+            return Err(super::bind::UNLIMITED_LOCKS);
+        }
+        // Calls of routines may give the execution up, which a lock rules out.
+        if self.made.takes_locks && (self.made.calls_routines || !self.made.sites.is_empty()) {
+            return Err("effects");
+        }
         let rows = if rows == usize::MAX {
             f64::INFINITY
         } else {
@@ -166,6 +187,7 @@ impl Planner<'_> {
             nodes,
             growing,
             calls_routines,
+            takes_locks,
             repeats_bodies,
             large_bytes,
             repeats_large_value,
@@ -195,6 +217,7 @@ impl Planner<'_> {
             calls_routines,
             acts,
             stages,
+            takes_locks,
             work,
             batch_work,
             assumed,

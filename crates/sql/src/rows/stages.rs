@@ -21,8 +21,8 @@
 //!
 //! Other plans have no stages. If one of their calls [`acts`], they are refused.
 
-use super::plan::{Node, Operator, Source, Step};
-use super::value::{Slot, Subquery, Value};
+use super::plan::{Node, Operator, Output, Source, Step};
+use super::value::{Slot, Subquery, Test, Value};
 use crate::catalog::routines::Language;
 use crate::direct::Scalar;
 use crate::explain::Measured;
@@ -118,7 +118,7 @@ struct Search {
     stages: Stages,
     acts: bool,
     unplaced: Sites,
-    /// WITH queries, by their nodes.
+    /// WITH queries and subqueries that run once, by their nodes.
     common: BTreeMap<usize, Calls>,
 }
 
@@ -199,15 +199,18 @@ impl Search {
                 self.plain_node(&start.node)?;
                 self.plain_node(&step.node).map(|()| Calls::Never)
             }
-            Source::Common(output, ..) => {
-                if let Some(known) = self.common.get(&output.node.id) {
-                    return Some(*known);
-                }
-                let calls = self.node(&output.node, true)?;
-                self.common.insert(output.node.id, calls);
-                Some(calls)
-            }
+            Source::Common(output, ..) => self.once(output),
         }
+    }
+
+    /// Of a query that runs once for all places that name it.
+    fn once(&mut self, query: &Output) -> Option<Calls> {
+        if let Some(known) = self.common.get(&query.node.id) {
+            return Some(*known);
+        }
+        let calls = self.node(&query.node, true)?;
+        self.common.insert(query.node.id, calls);
+        Some(calls)
     }
 
     fn plain_values<'v>(&mut self, values: impl IntoIterator<Item = &'v Value>) -> Option<Calls> {
@@ -229,7 +232,13 @@ impl Search {
     fn subquery(&mut self, subquery: &Subquery) -> Option<()> {
         let guards = subquery.guards.iter().map(|(guard, _)| guard);
         require(!guards.chain(subquery.operand()).any(needs_stage))?;
-        self.plain_node(&subquery.query()?.1.node)
+        match subquery.query()? {
+            // It runs once and to its end. Only calls that act would have to wait for their turn.
+            (Test::Single, query) if !self.acts && query.reads.is_empty() => {
+                self.once(query).map(drop)
+            }
+            (_, query) => self.plain_node(&query.node),
+        }
     }
 }
 

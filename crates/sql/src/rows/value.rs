@@ -144,17 +144,30 @@ impl Value {
 
     /// The conditions that this one implies for indexes, and then itself. `is_fixed`: whether a value is known before the rows are read.
     pub fn with_implied(mut self, is_fixed: &dyn Fn(&Scalar) -> bool) -> Conditions {
-        if !self.subqueries.is_empty() {
+        // A subquery that would run for any row may as well run before all.
+        let is_value = |part: &Scalar| {
+            let mut read =
+                (self.subqueries.iter()).filter(|it| reads_any(part, &(it.slot..it.slot + 1)));
+            let runs_always =
+                |slot| (self.subqueries.iter()).any(|it| it.slot == slot && it.guards.is_empty());
+            is_fixed(part)
+                && read.all(|it| {
+                    matches!(it.query(), Some((Test::Single, query))
+                        if runs_always(it.slot) && query.reads.iter().all(|slot| is_fixed(&Scalar::Column(*slot))))
+                })
+        };
+        let is_row_comparison = matches!(self.scalar, Scalar::Or(_));
+        if !self.subqueries.is_empty() && !is_row_comparison {
             return vec![Arc::new(self)];
         }
-        let terms = crate::direct::implied::terms(&self.scalar, is_fixed);
+        let terms = crate::direct::implied::terms(&self.scalar, &is_value);
         self.is_counted = !terms.is_empty();
-        let risk = self.risk;
         let implied = terms.into_iter().map(|it| Value {
             is_implied: true,
-            risk,
-            ..Value::new(it, Vec::new())
+            risk: self.risk,
+            ..super::bind::guarded(it, &self.subqueries)
         });
+        let implied = Vec::from_iter(implied).into_iter();
         implied.chain([self]).map(Arc::new).collect()
     }
 

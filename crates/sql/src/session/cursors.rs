@@ -24,11 +24,7 @@ impl Session {
         declaration: &Prepared,
         params: &[Datum],
     ) -> Result<&'static str> {
-        let CursorOptions {
-            hold,
-            scroll,
-            binary,
-        } = options;
+        let hold = options.hold;
         if !hold && !self.counts_as_block() {
             return Err(Error::new(
                 SqlState::NO_ACTIVE_SQL_TRANSACTION,
@@ -48,9 +44,35 @@ impl Session {
                 _ => return Err(Error::internal("a query gave no rows")),
             },
         };
+        self.add_cursor(name, options, rows, &declaration.text);
+        Ok("DECLARE CURSOR")
+    }
+
+    /// Runs a statement that gives rows and is no query, such as a change with RETURNING, and keeps them in a cursor.
+    pub(super) async fn open_result(
+        &mut self,
+        name: &str,
+        options: CursorOptions,
+        prepared: &Arc<Prepared>,
+        params: &[Datum],
+    ) -> Result<()> {
+        self.require_free_cursor_name(name)?;
+        let Response::Rows { set, .. } = self.dispatch(Arc::clone(prepared), params).await? else {
+            return Err(Error::internal("a statement with columns gave no rows"));
+        };
+        self.add_cursor(name, options, Source::new(set), &prepared.text);
+        Ok(())
+    }
+
+    fn add_cursor(&mut self, name: &str, options: CursorOptions, rows: Source, text: &Arc<str>) {
+        let CursorOptions {
+            hold,
+            scroll,
+            binary,
+        } = options;
         let listed = self.shared.cursors.add(ListedCursor {
             name: name.to_string(),
-            text: Arc::clone(&declaration.text),
+            text: Arc::clone(text),
             hold,
             scroll: scroll != Some(false),
             binary,
@@ -59,7 +81,6 @@ impl Session {
         let cursor = Cursor::new(rows, listed, scroll, self.cursors_declared);
         self.cursors_declared += 1;
         self.cursors.insert(name.to_string(), cursor);
-        Ok("DECLARE CURSOR")
     }
 
     /// Cursors and portals share their names.

@@ -328,6 +328,31 @@ impl Program {
 }
 
 impl Action {
+    /// Whether it does no more than run its fragments, set variables and choose the next step. So do all steps within it.
+    pub fn is_silent(&self) -> bool {
+        let is_own_silent = match self {
+            Action::Run { sql, into } => {
+                matches!(sql, Sql::Static(_)) && into.as_ref().is_none_or(|it| !it.strict)
+            }
+            Action::ReturnQuery(sql)
+            | Action::Loop {
+                over: Over::Rows(_, sql),
+                ..
+            } => matches!(sql, Sql::Static(_)),
+            Action::Loop { over, .. } => !matches!(over, Over::Cursor(..)),
+            Action::Block(_) | Action::If { .. } | Action::Case { .. } | Action::Leave { .. } => {
+                true
+            }
+            Action::Return(_) | Action::ReturnNext(_) | Action::Result(_) => true,
+            Action::Assign(..) | Action::Perform(_) => true,
+            Action::Raise(_) | Action::RaiseAgain | Action::Assert { .. } => false,
+            Action::Open(_) | Action::Fetch { .. } | Action::Close(_) => false,
+            Action::Call { .. } | Action::Diagnostics(_) | Action::EndTransaction { .. } => false,
+        };
+        let mut within = self.bodies().into_iter().flatten();
+        is_own_silent && within.all(|step| step.action.is_silent())
+    }
+
     /// As the context of an error names it.
     pub fn name(&self) -> &'static str {
         match self {

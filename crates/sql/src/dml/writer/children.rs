@@ -3,12 +3,13 @@
 use super::ahead::ROWS_AHEAD;
 use super::{Writer, found, regions, same_values, values_at};
 use crate::access::Actor;
-use crate::catalog::descriptor::ReferentialAction;
+use crate::catalog::descriptor::{ReferentialAction, Table};
 use crate::context::StatementContext;
 use crate::direct::cursor::Reader;
 use crate::direct::query::matches;
 use crate::dml::prepared::{Incoming, Prepared};
 use crate::dml::{MAX_RESTARTS, key_types, violations};
+use crate::routines::Defined;
 use std::sync::Arc;
 use txn::LockedRow;
 use txn::kv::{Isolation, Key, LockMode, Span};
@@ -41,7 +42,7 @@ impl Writer<'_> {
     ) -> Result<()> {
         let incoming = &parent.incoming[number];
         let values = values_at(&old, &incoming.key.referenced_columns);
-        if values.iter().any(Datum::is_null) {
+        if values.iter().any(Datum::is_null) || self.is_dropped(incoming)? {
             return Ok(());
         }
         if incoming.key.has_period {
@@ -76,7 +77,10 @@ impl Writer<'_> {
                 for pass in 0..=MAX_RESTARTS {
                     let new = new.as_ref();
                     let acted = self.act_on_children(incoming, action, &values, new, children);
-                    if !acted.await? {
+                    let is_gone = acted.await?;
+                    if self.is_dropped(incoming)? {
+                        return Err(violations::in_use(&incoming.child));
+                    } else if !is_gone {
                         break;
                     }
                     if pass == MAX_RESTARTS {
@@ -100,6 +104,36 @@ impl Writer<'_> {
                 Ok(())
             }
         }
+    }
+
+    /// Whether a routine of this statement has dropped the child table. 55006 if one has changed it, or given the table that declares the
+    /// key another partition: the plan would miss rows there, or write wrong ones.
+    fn is_dropped(&self, incoming: &Incoming) -> Result<bool> {
+        let defined = self.ctx.queue.as_ref().map(|it| it.defined.lock());
+        let Some(Some(Defined { catalog, changed })) = defined.as_deref() else {
+            return Ok(false);
+        };
+        let planned = &self.ctx.catalog;
+        let is_changed = |table: &Table| {
+            changed.contains(&table.oid)
+                && (catalog.table(table.oid)).is_none_or(|now| now.version != table.version)
+        };
+        for level in planned.with_ancestors(&incoming.child) {
+            let Some(now) = catalog.table(level.oid).filter(|_| is_changed(level)) else {
+                continue;
+            };
+            let has_new_partition = now.partitions().any(|oid| {
+                planned.table(oid).is_none_or(|it| {
+                    it.partition
+                        .as_ref()
+                        .is_none_or(|of| of.parent != level.oid)
+                })
+            });
+            if level.oid == incoming.child.oid || has_new_partition {
+                return Err(violations::in_use(level));
+            }
+        }
+        Ok(is_changed(&incoming.child))
     }
 
     /// Whether another row has taken the key over.

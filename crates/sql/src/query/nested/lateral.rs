@@ -5,6 +5,7 @@ use super::projected::{When, nested};
 use super::{seen_from_inside, settle_filter, settle_plan, settle_projection};
 use crate::arrow_bridge::{list_of, sql_type_of};
 use crate::query::errors::external;
+use crate::query::in_order::is_routine_call;
 use crate::query::maybe_null::unnested;
 use crate::query::nested_function::{ListOf, Shape};
 use crate::walk::Walk;
@@ -124,9 +125,22 @@ fn meeting(
     beside(left, &query, &shown, true, names)
 }
 
+/// Whether it is a left or right join whose condition calls a routine with columns of both sides. No join can wait for that.
+pub(super) fn calls_for_pairs(node: &LogicalPlan) -> bool {
+    let LogicalPlan::Join(join) = node else {
+        return false;
+    };
+    let sides = [join.left.schema(), join.right.schema()];
+    let is_for_pairs =
+        |part: &Expr| Ok(is_routine_call(part) && sides.iter().all(|it| names_any(part, it)));
+    matches!(join.join_type, JoinType::Left | JoinType::Right)
+        && (join.filter.as_ref()).is_some_and(|it| it.exists(is_for_pairs).unwrap_or(false))
+}
+
 /// Subqueries in the condition of an outer join: each is computed below the side whose columns it names. If one names
-/// both sides, the other side's rows are found for each row of the side that stays whole.
+/// both sides, the other side's rows are found for each row of the side that stays whole. So they are for [`calls_for_pairs`].
 pub(super) fn settle_outer_join(mut join: Join, names: &mut usize) -> DfResult<LogicalPlan> {
+    let has_call = calls_for_pairs(&LogicalPlan::Join(join.clone()));
     let Some(condition) = join.filter.take() else {
         return Ok(LogicalPlan::Join(join));
     };
@@ -158,7 +172,7 @@ pub(super) fn settle_outer_join(mut join: Join, names: &mut usize) -> DfResult<L
         right = input;
         rest.push(condition);
     }
-    let by_row = rest.iter().any(contains_subquery);
+    let by_row = has_call || rest.iter().any(contains_subquery);
     let condition = conjunction(rest);
     let plan = match (by_row, condition, join.join_type) {
         (true, Some(condition), JoinType::Left) => meeting(left, right, condition, names)?,

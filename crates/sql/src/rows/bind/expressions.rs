@@ -253,6 +253,9 @@ impl Planner<'_> {
         if function.callee.is_some() {
             self.made.calls_routines = true;
             self.made.locking.push(slot);
+        } else if function.is_advisory() {
+            self.made.takes_locks = true;
+            self.made.unlimited_locks.push(slot);
         }
         let call = Scalar::Call {
             function: Arc::clone(function),

@@ -177,6 +177,13 @@ impl Planner<'_> {
             .map(Order::ascending)
             .collect();
         order.extend(self.order_of(&params.order_by, scope, computed)?);
+        let origin = match (&function, &order[..params.partition_by.len()]) {
+            (WindowFunction::RowNumber | WindowFunction::Rank, [key]) => {
+                self.rows_per_value(key.slot)
+            }
+            _ => None,
+        };
+        let origin = origin.map_or(Origin::Computed, Origin::Number);
         Ok(Window {
             function,
             arguments: self.slots_of(&params.args, scope, computed)?,
@@ -191,7 +198,7 @@ impl Planner<'_> {
                 frame_end(&frame.start_bound, frame.units)?,
                 frame_end(&frame.end_bound, frame.units)?,
             ],
-            slot: self.slot(returns, Origin::Computed),
+            slot: self.slot(returns, origin),
         })
     }
 }

@@ -50,7 +50,7 @@ impl Planner<'_> {
             true => Join::around(input),
             false => Join::of(input),
         };
-        let mut volatile = Vec::new();
+        let (mut volatile, locks) = (Vec::new(), self.made.unlimited_locks.len());
         for term in terms {
             match term {
                 Expr::Exists(it) if may_repeat && !it.negated => {
@@ -79,7 +79,8 @@ impl Planner<'_> {
             }
         }
         // PostgreSQL would test it as soon as the tables that it reads are joined.
-        if join.members.len() > 1 && volatile.iter().any(|it| it.acts) {
+        let acts = self.made.unlimited_locks.len() > locks || volatile.iter().any(|it| it.acts);
+        if join.members.len() > 1 && acts {
             return Err(REPEATED);
         }
         let rows = self.over(self.since(first, Kind::Join(join)), Step::Filter(volatile));

@@ -24,7 +24,7 @@ use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, SortExpr};
 pub(super) use guards::guarded;
 use std::sync::Arc;
 use types::SqlType;
-pub(super) use volatile::REPEATED;
+pub(super) use volatile::{REPEATED, UNLIMITED_LOCKS};
 
 /// Bounds the depth of the stack, the time for planning, and what an execution allocates.
 const MAX_STEPS: usize = 400;
@@ -152,6 +152,9 @@ impl Planner<'_> {
         };
         let [skip, fetch] = counts.map(|it| it.map(&mut count).transpose());
         let (skip, fetch) = (skip?, fetch?);
+        if fetch.is_some() {
+            (self.made.unlimited_locks).retain(|slot| !input.slots.contains(slot));
+        }
         let limit = Limit {
             skip,
             fetch,

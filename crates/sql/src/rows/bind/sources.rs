@@ -2,6 +2,7 @@
 
 use super::Bound;
 use crate::arrow_bridge::sql_type_of;
+use crate::query::in_order::has_advisory_call;
 use crate::query::routine_bodies::BodyCall;
 use crate::query::{common_rows, partitions, provider, returned, virtual_table};
 use crate::rows::cost::{self, Estimate};
@@ -28,6 +29,9 @@ impl Planner<'_> {
     pub(super) fn table(&mut self, scan: &TableScan) -> Planned<Bound> {
         if scan.projection.is_some() || !scan.filters.is_empty() || scan.fetch.is_some() {
             return Err(UNKNOWN);
+        }
+        if let Some(query) = self.locking_query_of(scan) {
+            return self.relation(query);
         }
         let first = self.next_slot();
         let family = partitions::family_of(&scan.source);
@@ -81,6 +85,14 @@ impl Planner<'_> {
             self.intermediate(scan, columns.clone())?
         };
         Ok((self.since(first, kind), columns))
+    }
+
+    /// A WITH query with advisory locks whose only reader runs once. It makes no more rows than that one takes.
+    fn locking_query_of<'s>(&self, scan: &'s TableScan) -> Option<&'s LogicalPlan> {
+        let query = common_rows::query_of(&scan.source)?;
+        let name = scan.table_name.to_string();
+        let is_only = (self.common.iter()).any(|it| it.name == name && it.readers == 1);
+        (is_only && self.made.scopes.is_empty() && has_advisory_call(query)).then_some(query)
     }
 
     /// Rows that the statement makes itself.

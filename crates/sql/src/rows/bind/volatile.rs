@@ -10,6 +10,8 @@
 //!
 //! Other places are refused. A subquery that locks rows for each outer row ([`locking_calls`]) is a draw too.
 //!
+//! So is an advisory lock, if it lies under a LIMIT, as in job queues. Each one ends an attempt, so they have to be few (decision 91).
+//!
 //! Calls of volatile routines and sequences are no draws. They stay in their expressions, for [`crate::rows::stages`].
 
 use super::Bound;
@@ -39,9 +41,12 @@ const WITHOUT_EFFECTS: [&str; 7] = [
 pub const REPEATED: &str =
     "a volatile call in a place that may run more or less often than it is written";
 
+pub const UNLIMITED_LOCKS: &str = "advisory locks that no LIMIT bounds";
+
 pub(super) fn is_draw(function: &ScalarFunction) -> bool {
     match &function.callee {
         Some(callee) => locking_calls::is_one(callee),
+        None if function.is_advisory() => true,
         None => {
             function.volatility == Volatility::Volatile
                 && !function.waits()
@@ -71,16 +76,15 @@ impl Planner<'_> {
         (!self.draws_since(first)).then_some(bound).ok_or(REPEATED)
     }
 
-    /// Binds a place in which no call may act.
+    /// Binds a place in which no call may act, nor take an advisory lock unless a LIMIT within bounds it.
     pub(super) fn without_acts<T>(
         &mut self,
         bind: impl FnOnce(&mut Self) -> Planned<T>,
     ) -> Planned<T> {
-        let before = self.made.sites.len();
+        let calls = |it: &Self| (it.made.sites.len(), it.made.unlimited_locks.len());
+        let before = calls(self);
         let bound = bind(self)?;
-        (self.made.sites.len() == before)
-            .then_some(bound)
-            .ok_or(REPEATED)
+        (calls(self) == before).then_some(bound).ok_or(REPEATED)
     }
 
     /// A subquery in FROM makes its calls before its rows are sorted: no order passes a filter above calls.
@@ -110,6 +114,10 @@ impl Planner<'_> {
 
     /// The plan of a relation that reads nothing from outside, and that the caller will run only once.
     pub(super) fn run_once(&mut self, bound: Bound, demand: Demand<'_>) -> Planned<Arc<Output>> {
+        // All its rows are made, however few its reader takes.
+        if has_any(&bound.0, &self.made.unlimited_locks) {
+            return Err(UNLIMITED_LOCKS);
+        }
         let own = bound.0.slots.clone();
         let output = self.output(bound, demand)?;
         self.made.volatile.retain(|slot| !own.contains(slot));

@@ -41,6 +41,7 @@ pub async fn estimate_scan(
         params,
         statistics: &[],
         catalogs: &[],
+        common: &[],
         runs_bodies: false,
         made: Made {
             origins: origins.collect(),

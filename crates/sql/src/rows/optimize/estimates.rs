@@ -182,6 +182,7 @@ impl Planner<'_> {
             (Origin::Catalog(rows, column), _, Some(value)) => {
                 rows.like(*column, &value).len().max(1) as f64 / rows.batch.num_rows().max(1) as f64
             }
+            (Origin::Computed, _, Some(_)) => 1.0 / among.rows.clamp(1.0, UNKNOWN_DISTINCT),
             (_, column, _) => {
                 let theirs = plain_column(other)
                     .and_then(|it| self.distinct(it))
@@ -241,9 +242,18 @@ impl Planner<'_> {
     pub(super) fn distinct(&self, slot: Slot) -> Option<f64> {
         let distinct = match &self.made.origins[slot] {
             Origin::Catalog(rows, column) => rows.index(*column).len() as f64,
+            Origin::Number(rows) => *rows,
             _ => self.column(slot)?.distinct,
         };
         Some(distinct.max(1.0))
+    }
+
+    /// How many rows of its table have each value of a column.
+    pub(in crate::rows) fn rows_per_value(&self, slot: Slot) -> Option<f64> {
+        match &self.made.origins[slot] {
+            Origin::Table(statistics, _) => Some(statistics.rows / self.distinct(slot)?),
+            _ => None,
+        }
     }
 
     /// Of an array or a series.

@@ -66,6 +66,8 @@ pub enum Stop {
     Outdated(usize),
     /// It has come to a stage that has not run.
     Gathered(Box<stages::Gathered>),
+    /// It has come to an advisory lock that has not been taken.
+    Locks(Box<draws::WantedLock>),
     Failed(Error),
 }
 
@@ -172,7 +174,7 @@ pub fn attempt(
     limits: Limits,
 ) -> Flow<Answer> {
     draws.rewind();
-    let has_acted = staged.is_some_and(Staged::has_acted);
+    let has_acted = draws.has_acted || staged.is_some_and(Staged::has_acted);
     let mut slots = Vec::with_capacity(plan.types.len());
     slots.extend_from_slice(&given.params[..plan.parameters]);
     slots.resize_with(plan.types.len(), || Datum::Null);
@@ -232,7 +234,9 @@ pub fn attempt(
     };
     if execution.reads.is_waiting() {
         execution.reads.detour += execution.work;
-    } else if is_last {
+    } else if !is_last {
+        execution.reads.replayed += execution.work;
+    } else {
         for (table, what, times) in &execution.scans {
             if let Some(table) = given.ctx.catalog.table(*table) {
                 given.ctx.note_use(table, *what, *times);

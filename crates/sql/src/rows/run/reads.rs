@@ -58,6 +58,8 @@ pub struct Reads {
     pub waits: Waits,
     /// Work that would have been spared if all had been here: of reads at other nodes, and of the attempts that missed them.
     pub detour: f64,
+    /// Work of the attempts that had all their reads and still gave no answer, as for want of a call.
+    pub replayed: f64,
 }
 
 impl Reads {

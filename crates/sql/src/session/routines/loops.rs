@@ -12,6 +12,8 @@ use syntax::procedural::{FragmentId, Open, Sql, Target, VariableId};
 use syntax::{FetchCount, FetchStatement, Statement};
 use types::{Array, Datum, Error, Result, Row, SqlState, SqlType};
 
+const INVALID_CURSOR_DEFINITION: SqlState = SqlState(*b"42P11");
+
 /// A FOR or FOREACH between two of its turns.
 pub(super) struct Loop<'c> {
     progress: Progress,
@@ -294,11 +296,11 @@ impl<'s> Frame<'s> {
             }
             _ => (std::sync::Arc::clone(&planned.prepared), params),
         };
-        let Statement::Query(query) = &prepared.statement else {
-            return Err(Error::unsupported(
-                "a cursor over a statement that is no query",
-            ));
-        };
+        if prepared.columns.is_none() {
+            let command = prepared.statement.command();
+            let message = format!("cannot open {command} query as cursor");
+            return Err(Error::new(INVALID_CURSOR_DEFINITION, message));
+        }
         // A routine that calls itself opens its bound cursors again.
         let is_bound = self.code.program.variables[open.cursor].cursor.is_some();
         let name = self
@@ -313,9 +315,15 @@ impl<'s> Frame<'s> {
             scroll: open.scroll,
             binary: false,
         };
-        self.session
-            .run_declare(&name, options, query, &prepared, &params)
+        if let Statement::Query(query) = &prepared.statement {
+            (self
+                .session
+                .run_declare(&name, options, query, &prepared, &params))
             .await?;
+        } else {
+            self.admit(&prepared)?;
+            (self.session.open_result(&name, options, &prepared, &params)).await?;
+        }
         self.set(
             open.cursor,
             Datum::Text(name.as_str().into()),

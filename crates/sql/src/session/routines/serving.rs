@@ -5,7 +5,7 @@ use crate::context::StatementContext;
 use crate::dml::DmlResult;
 use crate::explain::profile::Profile;
 use crate::response::{RowSet, RowSource};
-use crate::routines::{CallQueue, Request};
+use crate::routines::{CallQueue, Defined, Request};
 use crate::session::Session;
 use crate::session::prepared::{Plan, Prepared};
 use crate::spool::Spool;
@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering;
 use txn::kv::ReadScope;
 use txn::{Suspended, Transaction};
 use types::routine::Volatility;
-use types::{Datum, Error, Result, SqlState};
+use types::{Datum, Error, Result};
 
 /// A session whose transaction a statement has taken.
 pub(in crate::session) struct Serving<'s> {
@@ -135,7 +135,13 @@ impl Session {
         let result = result.await?;
         drop(serving);
         if self.working_catalog().is_some() {
-            self.require_same_layout(prepared.written_tables(), &ctx)?;
+            let mut written = prepared.written_tables();
+            if let Plan::Change(plan) = &prepared.plan {
+                // Those are looked at when a foreign key comes to them.
+                let referring = plan.referring_tables(&ctx.catalog);
+                written.retain(|oid| !referring.contains(oid));
+            }
+            self.require_same_layout(written, &ctx)?;
         }
         Ok(result)
     }
@@ -156,11 +162,7 @@ impl Session {
                 .table(before.oid)
                 .is_none_or(|now| now.version != before.version)
             {
-                let message = format!(
-                    "cannot alter \"{}\" because it is being used by active queries in this session",
-                    before.name
-                );
-                return Err(Error::new(SqlState::OBJECT_IN_USE, message));
+                return Err(crate::dml::violations::in_use(before));
             }
         }
         Ok(())
@@ -257,11 +259,25 @@ impl Borrowed<'_> {
             self.queue.is_beyond_undo.store(true, Ordering::Relaxed);
         }
     }
+
+    /// See [`CallQueue::defined`].
+    fn note_definitions(&self) {
+        let working = (self.session.active.as_ref()).and_then(|it| it.working.as_ref());
+        let mut defined = self.queue.defined.lock();
+        let noted = defined.as_ref().map(|it| Arc::as_ptr(&it.catalog));
+        if noted != working.map(|it| Arc::as_ptr(&it.catalog)) {
+            *defined = working.map(|it| Defined {
+                catalog: Arc::clone(&it.catalog),
+                changed: it.changes.keys().copied().collect(),
+            });
+        }
+    }
 }
 
 impl Drop for Borrowed<'_> {
     fn drop(&mut self) {
         self.note_what_stays();
+        self.note_definitions();
         if let (Some(active), Some(statement)) = (&mut self.session.active, self.statement.take()) {
             active.txn.resume_statement(statement);
             self.queue.exchange(&mut active.txn);

@@ -324,7 +324,7 @@ impl<'s> Frame<'s> {
         self.machine.basis = self.session.kept.basis;
     }
 
-    fn admit(&self, prepared: &Prepared) -> Result<()> {
+    pub(super) fn admit(&self, prepared: &Prepared) -> Result<()> {
         use Statement as S;
         let statement = &prepared.statement;
         if let Some(what) = prevents_block(statement) {
