@@ -486,5 +486,5 @@ fn an_entry_of_a_later_term_ends_all_proposals_of_earlier_ones() {
         take(&mut member, at(index, 4), commit(index).encode());
         assert!(member.proposed.is_empty());
     }
-    assert_eq!(lost, [Timestamp(1), Timestamp(2)]);
+    assert_eq!(lost, [commit(1), commit(2)]);
 }

@@ -54,6 +54,12 @@ async fn a_link_commits_by_itself_once_and_lends_no_trust() {
             "INSERT INTO t SELECT * FROM dblink_get_result('c') r (n int)",
             "",
         ),
+        // A command's result, and the end of the results, need no list of columns.
+        (
+            "DO $$ BEGIN PERFORM dblink_get_result('c'); PERFORM dblink_send_query('c', 'SET work_mem = 4096');
+             PERFORM dblink_get_result('c'); ASSERT FOUND; PERFORM dblink_get_result('c'); ASSERT NOT FOUND; END $$",
+            "",
+        ),
         ("SET ROLE app", ""),
         ("SELECT dblink_connect('user=phantom')", "2F003"),
         (

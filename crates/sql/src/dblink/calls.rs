@@ -13,7 +13,7 @@ use crate::query::object_names;
 use crate::routines::built_in::Arguments;
 use crate::session::settings::Settings;
 use std::sync::Arc;
-use types::{Datum, Error, Result, SqlState, SqlType};
+use types::{Array, CompositeType, Datum, Error, Result, SqlState, SqlType};
 
 /// One call of one of them.
 pub(crate) struct Call<'a> {
@@ -146,11 +146,6 @@ impl<'a> Call<'a> {
 
     async fn ask(&mut self, remote: &mut Remote, texts: &[&str]) -> Result<Datum> {
         let (ctx, arguments) = (self.ctx, self.arguments);
-        if arguments.callee.returns == SqlType::Record {
-            let message =
-                "function returning record called in context that cannot accept type record";
-            return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
-        }
         let outcome = match (arguments.function(), texts) {
             ("dblink", [sql]) => remote.execute(sql, ctx).await?,
             ("dblink_exec", [sql]) => {
@@ -231,6 +226,20 @@ impl<'a> Call<'a> {
         let fields = match &self.arguments.callee.returns {
             SqlType::Composite(it) if it.fields().len() == outcome.columns.unwrap_or(1) => {
                 it.fields()
+            }
+            // No columns were declared, as in `PERFORM dblink_get_result(…)`.
+            SqlType::Record if outcome.columns.is_none() => {
+                let status = CompositeType::anonymous(vec![("status".into(), SqlType::Text)]);
+                let rows = vec![status.record(vec![text(&outcome.tag)])];
+                return Ok(Datum::Array(Arc::new(Array::from_elements(
+                    SqlType::Record,
+                    rows,
+                ))));
+            }
+            SqlType::Record => {
+                let message =
+                    "function returning record called in context that cannot accept type record";
+                return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
             }
             _ => return mismatch(),
         };

@@ -394,12 +394,17 @@ const OF_RELATIONS: [&str; 9] = [
 ];
 
 /// Writes `::regclass` behind a string that such a function takes as one, so that it counts as a constant of that type.
-pub(super) fn cast_relation_argument(function: &ObjectName, arguments: &mut [FunctionArg]) {
+pub(super) fn cast_relation_argument(
+    d: &DdlContext<'_>,
+    function: &ObjectName,
+    arguments: &mut [FunctionArg],
+) {
     let name = crate::query::names::object_name(function).join(".");
     let name = name.strip_prefix("pg_catalog.").unwrap_or(&name);
     if let Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(argument @ Expr::Value(_)))) =
         arguments.first_mut()
         && OF_RELATIONS.contains(&name)
+        && d.catalog.routines(d.database).all(|it| it.name != name)
         && constant_text(argument).is_some()
         && let Ok(cast) = super::constraints::parse_expression(&format!("{argument}::regclass"))
     {

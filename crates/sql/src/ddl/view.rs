@@ -311,7 +311,7 @@ impl VisitorMut for Binder<'_, '_> {
         if let ast::Expr::Function(call) = expr
             && let ast::FunctionArguments::List(list) = &mut call.args
         {
-            super::sequence::cast_relation_argument(&call.name, &mut list.args);
+            super::sequence::cast_relation_argument(self.d, &call.name, &mut list.args);
         }
         super::sequence::rename_in_constant(expr, |schema, name| {
             let found = self.d.resolve(schema, name)?;
@@ -351,7 +351,7 @@ impl VisitorMut for Binder<'_, '_> {
                 ..
             }
             | ast::TableFactor::Function { name, args, .. } => {
-                super::sequence::cast_relation_argument(name, args)
+                super::sequence::cast_relation_argument(self.d, name, args)
             }
             _ => {}
         }

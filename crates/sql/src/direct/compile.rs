@@ -465,9 +465,15 @@ impl<'p> Builder<'p> {
         })
     }
 
-    /// Takes [`DirectQuery::advisory`] out of the steps, if the table's only filter has such terms.
+    /// Takes [`DirectQuery::advisory`] out of the steps, if the last filter has such terms and stands before any select list.
     fn take_advisory_terms(&mut self) -> Option<Scalar> {
-        let [Step::Filter(condition), rest @ ..] = &mut self.steps[..] else {
+        // Those before the query's own are of policies.
+        let filters = self
+            .steps
+            .iter()
+            .take_while(|it| matches!(it, Step::Filter(_)));
+        let last = filters.count().checked_sub(1)?;
+        let [Step::Filter(condition), rest @ ..] = &mut self.steps[last..] else {
             return None;
         };
         let is_advisory =
@@ -484,7 +490,7 @@ impl<'p> Builder<'p> {
             return None;
         }
         match others.is_empty() {
-            true => drop(self.steps.remove(0)),
+            true => drop(self.steps.remove(last)),
             false => *condition = Scalar::And(others),
         }
         Some(Scalar::And(taken))

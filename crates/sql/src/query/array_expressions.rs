@@ -236,7 +236,9 @@ impl Binder<'_> {
         let ast::FunctionArguments::List(list) = &function.args else {
             return Ok(None);
         };
-        if !columns_of(&name).contains(&column.as_str()) {
+        if !columns_of(&name).contains(&column.as_str())
+            || super::set_functions::WITH_ONE_ROW.contains(&name.as_str())
+        {
             return Ok(None);
         }
         let mut arguments = Vec::with_capacity(list.args.len());

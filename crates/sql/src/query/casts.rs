@@ -78,7 +78,8 @@ pub fn is_read_by_the_clock(text: &str, to: &SqlType, format: &FormatContext) ->
 /// Whether a type's text form depends on the session's settings.
 pub(super) fn is_styled(sql_type: &SqlType) -> bool {
     let float = matches!(sql_type, SqlType::Float4 | SqlType::Float8);
-    sql_type.is_datetime() || float || matches!(sql_type, SqlType::Interval(_) | SqlType::Bytea)
+    let has_date = sql_type.is_datetime() && !matches!(sql_type, SqlType::Time(_));
+    has_date || float || matches!(sql_type, SqlType::Interval(_) | SqlType::Bytea)
 }
 
 /// Whether a type's values may have times within, whose conversions depend on the session's settings.

@@ -229,7 +229,16 @@ pub(super) fn is_acting(condition: &Expr) -> bool {
     has_call(condition, is_volatile_routine) || has_blocking_call(condition)
 }
 
-/// Whether a query has such a condition, or one above a select list that takes locks, outside of the subqueries in its expressions.
+/// Whether it is the call of a VOLATILE routine that only reads. Its author may not expect calls for rows behind a LIMIT.
+fn only_reads(function: &ScalarFunction) -> bool {
+    (function.callee.as_ref()).is_some_and(|it| it.only_reads && it.body.is_none())
+}
+
+pub(super) fn calls_reading_routine(plan: &LogicalPlan) -> bool {
+    plan_has_call(plan, only_reads)
+}
+
+/// Whether a query has such a condition or one that [`only_reads`], or one above a select list that takes locks, outside of the subqueries in its expressions.
 /// A LATERAL query that takes locks counts as one.
 pub(crate) fn has_acting_filter(plan: &LogicalPlan) -> bool {
     let is_filter = |node: &LogicalPlan| {
@@ -237,7 +246,7 @@ pub(crate) fn has_acting_filter(plan: &LogicalPlan) -> bool {
             return Ok(has_acting_filter(query) || plan_has_call(query, |it| it.blocks()));
         }
         Ok(
-            matches!(node, LogicalPlan::Filter(it) if is_acting(&it.predicate) || !items_with(&it.input, has_blocking_call).is_empty()),
+            matches!(node, LogicalPlan::Filter(it) if is_acting(&it.predicate) || has_call(&it.predicate, only_reads) || !items_with(&it.input, has_blocking_call).is_empty()),
         )
     };
     plan.exists(is_filter).unwrap_or(false)

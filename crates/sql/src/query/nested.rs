@@ -356,7 +356,7 @@ fn hoist(
     let preserver = NamePreserver::new(&node);
     let mut exprs = Vec::new();
     for expr in node.expressions() {
-        let (name, branches) = (preserver.save(&expr), Branches::of(&expr));
+        let (name, branches) = (preserver.save(&expr), Branches::for_hoisting(&expr));
         let expr = expr
             .transform_down(|e| {
                 if subquery_in(&e).is_none() || keep(&e) {

@@ -223,7 +223,9 @@ impl<'a> Planner<'a> {
         }
         Ok(AnalyzedQuery {
             row_plans,
-            takes_turns: (parts.has_effects || parts.locks_by_calls)
+            takes_turns: (parts.has_effects
+                || parts.locks_by_calls
+                || parts.calls_routines && super::in_order::calls_reading_routine(&plan))
                 && super::in_order::may_end_early(&plan),
             is_read_in_part: false,
             plan,

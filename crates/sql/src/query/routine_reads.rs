@@ -68,6 +68,9 @@ impl Search<'_> {
             return Continue(());
         }
         require(routine.aggregate.is_none())?;
+        for default in routine.parameters.iter().flat_map(|it| &it.default) {
+            syntax::walk::visit(&present(syntax::expression(default).ok())?, self)?;
+        }
         let program = present(program(routine).ok())?;
         require(program.steps.iter().all(|step| step.action.is_silent()))?;
         let around = self.path.clone();

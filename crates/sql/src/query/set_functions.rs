@@ -3,7 +3,7 @@
 //! `generate_series(1, 3)` is the array `{1,2,3}` made by a registry-like function and taken apart by
 //! DataFusion's Unnest. In the select list all sets of a row advance together, padded with NULLs.
 
-use super::binder::Binder;
+use super::binder::{Binder, literal};
 use super::coerce::{CastContext, can_cast};
 use super::expressions::Site;
 use super::functions::FunctionUdf;
@@ -21,6 +21,9 @@ use types::{Datum, Error, Result, SqlState, SqlType};
 const MAX_SERIES: usize = 20_000_000;
 /// Elements between two looks at the cancel token: some tens of microseconds.
 const CANCEL_CHECK_ELEMENTS: usize = 4096;
+
+/// They are made as sets are, but give one record in PostgreSQL, and so may stand in any expression.
+pub(super) const WITH_ONE_ROW: [&str; 2] = ["pg_identify_object", "pg_input_error_info"];
 
 /// Whether a call of this name yields a set.
 pub(crate) fn is_set_returning(name: &str) -> bool {
@@ -125,6 +128,9 @@ impl Binder<'_> {
         arguments: Vec<Typed>,
         site: &Site<'_>,
     ) -> Result<Typed> {
+        if WITH_ONE_ROW.contains(&name) {
+            return self.only_row(name, &arguments);
+        }
         require_sets(site)?;
         if !columns_of(name).is_empty() {
             let mut fields = Vec::new();
@@ -133,14 +139,30 @@ impl Binder<'_> {
                     self.set_returning(&format!("{name} {column}"), arguments.clone(), site)?;
                 fields.push((column.to_string(), value));
             }
-            // Behind its last row a set is NULL. No row of these has only NULLs, but for those of the two that always give one.
-            let function = match name {
-                "pg_input_error_info" | "pg_identify_object" => "record of",
-                _ => "record or null",
-            };
-            return self.record(function, &super::records::anonymous(&fields), fields);
+            // Behind its last row a set is NULL. No row of these has only NULLs.
+            return self.record(
+                "record or null",
+                &super::records::anonymous(&fields),
+                fields,
+            );
         }
         elements(self.set_array(name, arguments)?)
+    }
+
+    /// The call of one of [`WITH_ONE_ROW`] as a record.
+    fn only_row(&mut self, name: &str, arguments: &[Typed]) -> Result<Typed> {
+        let mut fields = Vec::new();
+        for (column, array) in self.named_columns(name, arguments)? {
+            let element = array.ty.without_array().clone();
+            let (subscript, types) = (
+                super::comparisons::subscript(),
+                vec![array.ty, SqlType::Int4],
+            );
+            let first = FunctionUdf::new(Arc::new(subscript), types, element.clone())
+                .call(vec![array.expr, literal(&Datum::Int4(1), &SqlType::Int4)?]);
+            fields.push((column.unwrap_or_default(), Typed::new(first, element)));
+        }
+        self.record("record of", &super::records::anonymous(&fields), fields)
     }
 
     /// The columns of a set-returning function in FROM, each as an array, with the names that they have

@@ -68,10 +68,11 @@ impl<'a> Arguments<'a> {
 
     /// The value of a function that returns these rows.
     pub fn set_of(self, rows: Vec<Row>) -> Result<Datum> {
-        let SqlType::Composite(row_type) = &self.callee.returns else {
-            return Err(Error::internal("a built-in function returns no rows"));
+        let record = |row| match &self.callee.returns {
+            SqlType::Composite(row_type) => Ok(row_type.record(row)),
+            _ => Err(Error::internal("a built-in function returns no rows")),
         };
-        let records = rows.into_iter().map(|row| row_type.record(row)).collect();
+        let records = rows.into_iter().map(record).collect::<Result<_>>()?;
         let set = Array::from_elements(self.callee.returns.clone(), records);
         Ok(Datum::Array(Arc::new(set)))
     }

@@ -57,6 +57,8 @@ pub struct Callee {
     pub may_be_denied: bool,
     /// It is VOLATILE and counts as STABLE in its statement: see [`crate::query::routine_reads`].
     pub only_reads: bool,
+    /// It is STABLE, and runs in the transaction all the same: see `query::routine_writes`.
+    pub calls_writer: bool,
     /// What the row executor may run in the place of the call.
     pub body: Option<Arc<crate::query::routine_bodies::Body>>,
 }
@@ -136,6 +138,7 @@ impl Callee {
             evaluation: Evaluation::Session,
             may_be_denied: false,
             only_reads: false,
+            calls_writer: false,
             body: None,
         })
     }

@@ -3,7 +3,7 @@
 use super::Callee;
 use crate::access::Actor;
 use crate::catalog::Catalog;
-use crate::catalog::descriptor::ObjectId;
+use crate::catalog::descriptor::{ObjectId, Table};
 use crate::catalog::routines::Trigger;
 use crate::context::{ReadView, StatementContext};
 use crate::direct::Scalar;
@@ -74,6 +74,14 @@ pub struct CallsAs<'a>(&'a CallQueue, Option<Actor>);
 /// See [`CallQueue::begin_call`].
 pub struct RunningCall(Arc<CallQueue>);
 
+impl Defined {
+    /// Whether the transaction has altered or dropped a table since a statement was planned with it.
+    pub fn has_changed(&self, planned: &Table) -> bool {
+        self.changed.contains(&planned.oid)
+            && (self.catalog.table(planned.oid)).is_none_or(|now| now.version != planned.version)
+    }
+}
+
 impl CallQueue {
     pub fn new(txn: &Transaction) -> (Arc<CallQueue>, mpsc::UnboundedReceiver<Request>) {
         let (requests, receiver) = mpsc::unbounded();
@@ -108,6 +116,15 @@ impl CallQueue {
 }
 
 impl StatementContext {
+    /// Looks at [`CallQueue::defined`]. `None`: the statement's routines have defined nothing.
+    pub fn with_definitions<T>(&self, look: impl FnOnce(&Defined) -> T) -> Option<T> {
+        let defined = self.queue.as_ref()?.defined.lock();
+        let defined = defined.as_ref();
+        defined
+            .filter(|it| !Arc::ptr_eq(&it.catalog, &self.catalog))
+            .map(look)
+    }
+
     /// Makes the statement's constant calls at this context's snapshot. Answers from an earlier one are forgotten.
     pub async fn compute_constants(&self, params: &[Datum]) {
         let Some(queue) = &self.queue else {

@@ -49,9 +49,9 @@ const LEAST_DETOUR: f64 = 100_000.0;
 const REPLAYS_BEFORE_STAGES: usize = 3;
 /// A plan that cannot be given up after its calls is not chosen for more, whatever DataFusion would take.
 const MAX_ACTING_WORK: f64 = 200_000.0;
-/// The same for one with advisory locks, each of which repeats the work before it: some 200 locks.
+/// The same for one with advisory locks, some of which repeat the work before them: some 200 locks.
 const MAX_LOCKING_WORK: f64 = 20_000.0;
-/// So many calls of routines are replayed whatever that takes, and more until the attempts have lost so much work.
+/// So many calls of routines are replayed unless DataFusion is sure to be quicker, and more until the attempts have lost so much work.
 const SURE_REPLAYS: usize = 32;
 const MAX_REPLAYED_WORK: f64 = 100_000.0;
 /// How often a plan's statistics are looked at.
@@ -535,6 +535,13 @@ impl Kept {
         self.plan.work <= self.rival_work(ctx)
     }
 
+    /// `work`: what the attempts have lost for so many calls. A plan that reads much for each spares DataFusion few calls.
+    fn has_replayed_enough(&self, replays: usize, work: f64, ctx: &StatementContext) -> bool {
+        let reads_much = replays > REPLAYS_BEFORE_STAGES && work > SHORT_WORK * replays as f64;
+        reads_much && work > PATIENCE * self.rival_work(ctx)
+            || replays >= SURE_REPLAYS && work > MAX_REPLAYED_WORK
+    }
+
     fn catch_up(&self, given: &Given<'_>, reads: &Reads, work: f64) -> MaybeReady<()> {
         let narrow = super::with_stack(|| self.plan.spans_ahead(given.params, given.ctx));
         let spans = narrow.unwrap_or_else(|| {
@@ -569,7 +576,7 @@ impl Kept {
             waits.add_to(&mut answer.measured);
         }
         flow.map_err(|stop| match stop {
-            _ if !draws.has_acted && !staged.as_ref().is_some_and(Staged::has_acted) => stop,
+            _ if !draws.has_acted() && !staged.as_ref().is_some_and(Staged::has_acted) => stop,
             Stop::Failed(_) => stop,
             Stop::TooMuchMemory => Error::new(SqlState::OUT_OF_MEMORY, "out of memory").into(),
             _ => Error::internal("a query was given up after its calls").into(),
@@ -618,6 +625,11 @@ impl Kept {
                     ..limits
                 },
             ) {
+                void if draws.wants_locks() => {
+                    drop(void);
+                    (may_give_up, limits) = (false, Limits::NONE);
+                    Box::pin(draws.take_locks(given.ctx)).await?;
+                }
                 void if reads.is_waiting() => {
                     drop(void);
                     if may_give_up
@@ -630,14 +642,10 @@ impl Kept {
                     reads.waits.divide(timer.nanos(), asked);
                 }
                 Err(Stop::Failed(error)) if replay::is_wanted(&error) => match &wanted {
-                    _ if replays >= SURE_REPLAYS && reads.replayed > MAX_REPLAYED_WORK => break,
+                    _ if self.has_replayed_enough(replays, reads.replayed, given.ctx) => break,
                     Some(wanted) if Box::pin(wanted.answer(given.ctx)).await? => replays += 1,
                     _ => break,
                 },
-                Err(Stop::Locks(lock)) => {
-                    (may_give_up, limits) = (false, Limits::NONE);
-                    Box::pin(draws.take_lock(*lock, given.ctx)).await?;
-                }
                 Err(Stop::Gathered(input)) => {
                     if self.plan.acts {
                         (may_give_up, limits) = (false, Limits::NONE);

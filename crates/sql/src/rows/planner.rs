@@ -124,8 +124,8 @@ pub struct Made {
     pub reads_settings: bool,
     /// The slots of all draws that lock rows.
     pub locking: Vec<Slot>,
-    /// There are draws of advisory locks, and the slots of those that have no LIMIT above them so far.
-    pub takes_locks: bool,
+    /// The calls of advisory locks, and the slots of those that have no LIMIT above them so far.
+    pub locks: Sites,
     pub unlimited_locks: Vec<Slot>,
     /// Rows that DataFusion would read of each table, by its first slot.
     pub batch_rows: BTreeMap<Slot, f64>,
@@ -155,7 +155,8 @@ impl Planner<'_> {
             return Err(super::bind::UNLIMITED_LOCKS);
         }
         // Calls of routines may give the execution up, which a lock rules out.
-        if self.made.takes_locks && (self.made.calls_routines || !self.made.sites.is_empty()) {
+        let takes_locks = !self.made.locks.is_empty();
+        if takes_locks && (self.made.calls_routines || !self.made.sites.is_empty()) {
             return Err("effects");
         }
         let rows = if rows == usize::MAX {
@@ -172,13 +173,18 @@ impl Planner<'_> {
         )?;
         let sites = std::mem::take(&mut self.made.sites);
         let acts = !sites.is_empty();
-        let stages = (acts || self.made.calls_routines)
-            .then(|| stages::of(&output.node, sites))
-            .flatten()
-            // Without routines DataFusion streams its rows, so there may be any number.
-            .filter(|it| self.made.calls_routines || stages::bound_rows(it, &output.node));
-        // A routine may change a setting, which each attempt would read anew.
-        if acts && (stages.is_none() || self.made.reads_settings || self.runs_bodies) {
+        let lone = acts
+            .then(|| stages::of_lone_row(&output.node, &sites))
+            .flatten();
+        // A routine may change a setting, which each later attempt would read anew.
+        let is_unsteady = lone.is_none() && (self.made.reads_settings || self.runs_bodies);
+        let stages = lone.or_else(|| {
+            (acts || self.made.calls_routines)
+                .then(|| stages::of(&output.node, sites))?
+                // Without routines DataFusion streams its rows, so there may be any number.
+                .filter(|it| self.made.calls_routines || stages::bound_rows(it, &output.node))
+        });
+        if acts && (stages.is_none() || is_unsteady) {
             return Err(super::bind::REPEATED);
         }
         let estimate = output.node.estimate;
@@ -187,7 +193,6 @@ impl Planner<'_> {
             nodes,
             growing,
             calls_routines,
-            takes_locks,
             repeats_bodies,
             large_bytes,
             repeats_large_value,

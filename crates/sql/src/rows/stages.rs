@@ -19,10 +19,12 @@
 //! - its rows reach a limit or another call only through a step that takes them all first;
 //! - only one side of a join has calls, since the optimiser orders the sides.
 //!
+//! A call whose arguments are subqueries, in a query without FROM, has a stage whatever those do ([`of_lone_row`]).
+//!
 //! Other plans have no stages. If one of their calls [`acts`], they are refused.
 
 use super::plan::{Node, Operator, Output, Source, Step};
-use super::value::{Slot, Subquery, Test, Value};
+use super::value::{Slot, Subquery, Test, Value, reads_any};
 use crate::catalog::routines::Language;
 use crate::direct::Scalar;
 use crate::explain::Measured;
@@ -88,6 +90,36 @@ pub fn of(root: &Node, written: Sites) -> Option<Stages> {
     };
     search.node(root, true)?;
     search.unplaced.is_empty().then_some(search.stages)
+}
+
+/// The one stage of `SELECT f((SELECT …), …)`, where each of the `written` calls takes all subqueries among its arguments. Those are
+/// complete before any call, so until then the execution may replay, read settings and catalogs, and be given up as any other.
+pub fn of_lone_row(root: &Node, written: &Sites) -> Option<Stages> {
+    let stage = Stage::ending_at(root)?;
+    let ([Step::Compute(values)] | [Step::Compute(values), Step::Limit(_)]) = &stage.steps[..]
+    else {
+        return None;
+    };
+    require(over_one_row(&stage.input)?.is_empty())?;
+    let subqueries = Vec::from_iter(values.iter().flat_map(|(_, it)| &it.subqueries));
+    let lacks_subquery = |part: &Scalar| {
+        let reads = |it: &&Subquery| reads_any(part, &(it.slot..it.slot + 1));
+        matches!(part, Scalar::Call { function, .. } if acts(function))
+            && !subqueries.iter().all(reads)
+    };
+    let own = Sites::from_iter(values.iter().flat_map(|(_, it)| sites_of(&it.scalar)));
+    require(!subqueries.is_empty() && own == *written)?;
+    require(
+        values
+            .iter()
+            .all(|(_, it)| !it.scalar.any(&mut |part| lacks_subquery(part))),
+    )?;
+    // A guard is tested in an attempt, where no call acts.
+    let mut guards = subqueries
+        .iter()
+        .flat_map(|it| it.guards.iter().map(|(guard, _)| guard).chain(it.operand()));
+    require(guards.all(|it| sites_of(it).is_empty()))?;
+    Some(Stages::from([(root.id, stage)]))
 }
 
 /// Whether no join, union or set adds to the rows that the first stage has gathered.

@@ -9,7 +9,6 @@ use crate::direct::cursor::Reader;
 use crate::direct::query::matches;
 use crate::dml::prepared::{Incoming, Prepared};
 use crate::dml::{MAX_RESTARTS, key_types, violations};
-use crate::routines::Defined;
 use std::sync::Arc;
 use txn::LockedRow;
 use txn::kv::{Isolation, Key, LockMode, Span};
@@ -42,7 +41,7 @@ impl Writer<'_> {
     ) -> Result<()> {
         let incoming = &parent.incoming[number];
         let values = values_at(&old, &incoming.key.referenced_columns);
-        if values.iter().any(Datum::is_null) || self.is_dropped(incoming)? {
+        if values.iter().any(Datum::is_null) || self.is_dropped(parent, incoming)? {
             return Ok(());
         }
         if incoming.key.has_period {
@@ -73,14 +72,16 @@ impl Writer<'_> {
             | ReferentialAction::SetNull
             | ReferentialAction::SetDefault => {
                 let mut children = children;
+                // A row that gets other values may move to any partition.
+                let may_move = new.is_some() || action != ReferentialAction::Cascade;
+                self.require_unchanged(incoming, may_move)?;
                 // A row that has gone may only have got another primary key, or another region.
                 for pass in 0..=MAX_RESTARTS {
                     let new = new.as_ref();
                     let acted = self.act_on_children(incoming, action, &values, new, children);
                     let is_gone = acted.await?;
-                    if self.is_dropped(incoming)? {
-                        return Err(violations::in_use(&incoming.child));
-                    } else if !is_gone {
+                    self.require_unchanged(incoming, may_move)?;
+                    if !is_gone {
                         break;
                     }
                     if pass == MAX_RESTARTS {
@@ -106,34 +107,43 @@ impl Writer<'_> {
         }
     }
 
-    /// Whether a routine of this statement has dropped the child table. 55006 if one has changed it, or given the table that declares the
-    /// key another partition: the plan would miss rows there, or write wrong ones.
-    fn is_dropped(&self, incoming: &Incoming) -> Result<bool> {
-        let defined = self.ctx.queue.as_ref().map(|it| it.defined.lock());
-        let Some(Some(Defined { catalog, changed })) = defined.as_deref() else {
-            return Ok(false);
-        };
+    /// Whether a routine of this statement has dropped the child table. 55006 if one has changed it, or has made another table refer to
+    /// the parent: the plan would miss rows there.
+    fn is_dropped(&self, parent: &Prepared, incoming: &Incoming) -> Result<bool> {
         let planned = &self.ctx.catalog;
-        let is_changed = |table: &Table| {
-            changed.contains(&table.oid)
-                && (catalog.table(table.oid)).is_none_or(|now| now.version != table.version)
-        };
-        for level in planned.with_ancestors(&incoming.child) {
-            let Some(now) = catalog.table(level.oid).filter(|_| is_changed(level)) else {
-                continue;
+        let is_dropped = self.ctx.with_definitions(|defined| {
+            let levels = planned.with_ancestors(&parent.table);
+            let mut referring = levels.flat_map(|it| defined.catalog.referencing_tables(it.oid));
+            let has_new_key = |now: &&Arc<Table>| {
+                defined.changed.contains(&now.oid)
+                    && (planned.table(now.oid)).is_none_or(|it| it.foreign_keys != now.foreign_keys)
             };
-            let has_new_partition = now.partitions().any(|oid| {
-                planned.table(oid).is_none_or(|it| {
-                    it.partition
-                        .as_ref()
-                        .is_none_or(|of| of.parent != level.oid)
-                })
-            });
-            if level.oid == incoming.child.oid || has_new_partition {
-                return Err(violations::in_use(level));
+            match (
+                referring.find(has_new_key),
+                defined.has_changed(&incoming.child),
+            ) {
+                (Some(_), _) => Err(violations::in_use(&parent.table)),
+                (None, true) if defined.catalog.table(incoming.child.oid).is_some() => {
+                    Err(violations::in_use(&incoming.child))
+                }
+                (None, is_dropped) => Ok(is_dropped),
             }
-        }
-        Ok(is_changed(&incoming.child))
+        });
+        is_dropped.unwrap_or(Ok(false))
+    }
+
+    /// 55006 if a routine of this statement has changed a table that the key's action may write.
+    fn require_unchanged(&self, incoming: &Incoming, may_move: bool) -> Result<()> {
+        let changed = self.ctx.with_definitions(|defined| {
+            let written = match may_move {
+                true => self.ctx.catalog.partition_tree(&incoming.declaring),
+                false => vec![Arc::clone(&incoming.child)],
+            };
+            written.into_iter().find(|it| defined.has_changed(it))
+        });
+        changed
+            .flatten()
+            .map_or(Ok(()), |it| Err(violations::in_use(&it)))
     }
 
     /// Whether another row has taken the key over.

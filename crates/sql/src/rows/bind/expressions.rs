@@ -1,7 +1,7 @@
 //! Expressions, and the subqueries in them.
 
 use super::guards::guarded;
-use super::volatile::is_draw;
+use super::volatile::{REPEATED, is_draw};
 use super::{Bound, Computed};
 use crate::arrow_bridge::sql_type_of;
 use crate::direct::{Scalar, comparison_of};
@@ -190,6 +190,11 @@ impl Planner<'_> {
             Expr::ScalarFunction(call) => {
                 let is_identity = match FunctionUdf::of(&call.func).map(|it| &it.function) {
                     Some(function) if is_draw(function) => {
+                        // The binder's copies of an operand must be one call.
+                        let site = Arc::as_ptr(function).addr();
+                        if function.is_advisory() && !self.made.locks.insert(site) {
+                            return Err(REPEATED);
+                        }
                         let arguments = call.args.iter().map(|it| self.compile(it, scope, parts));
                         let arguments = arguments.collect::<Planned<_>>()?;
                         let draw = self.draw(function, arguments, type_of(expr, scope)?);
@@ -254,7 +259,6 @@ impl Planner<'_> {
             self.made.calls_routines = true;
             self.made.locking.push(slot);
         } else if function.is_advisory() {
-            self.made.takes_locks = true;
             self.made.unlimited_locks.push(slot);
         }
         let call = Scalar::Call {

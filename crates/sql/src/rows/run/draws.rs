@@ -3,7 +3,10 @@
 //! The nth call at a place of the query has the same value in all attempts. Otherwise a lookup by `random()` would ask for another key
 //! after each exchange, and end with one that needs none.
 //!
-//! An advisory lock that has no value yet ends the attempt. It is taken before the next one, and only if the attempt lacked no row.
+//! Advisory locks are taken between attempts. An attempt that comes to one without a value *guesses* that it gives what the last one
+//! gave, and goes on to note further ones, up to as many as were taken so far. Its rows count for nothing. The locks are then taken in their
+//! order, until one gives another value than was guessed: so they are just those that an executor would take which could wait. No lock is
+//! noted once the attempt lacks a row.
 
 use super::{Execution, Flow, Stop};
 use crate::context::StatementContext;
@@ -22,15 +25,18 @@ const OF_THE_CLOCK: [&str; 2] = ["clock_timestamp", "uuidv7"];
 #[derive(Default)]
 pub struct Draws {
     drawn: FxHashMap<Slot, Drawn>,
-    /// An advisory lock has been asked for. From then on the execution keeps its plan and its executor.
-    pub has_acted: bool,
+    /// How many advisory locks have been asked for.
+    locks: usize,
+    /// Those that the last attempt has come to, and that have not been taken.
+    wanted: Vec<WantedLock>,
 }
 
-/// The call of an advisory lock that an attempt has come to.
-pub struct WantedLock {
+struct WantedLock {
     slot: Slot,
     function: Arc<ScalarFunction>,
     arguments: Row,
+    /// `None`: the attempt has ended here.
+    guess: Option<Datum>,
 }
 
 #[derive(Default)]
@@ -46,18 +52,55 @@ impl Draws {
         self.drawn.values_mut().for_each(|drawn| drawn.taken = 0);
     }
 
-    /// Makes the call, and keeps its value for the next attempts.
-    pub async fn take_lock(&mut self, lock: WantedLock, ctx: &StatementContext) -> Result<()> {
-        self.has_acted = true;
-        let call = Scalar::Call {
-            function: lock.function,
-            integers: None,
-            arguments: (lock.arguments.iter().cloned().map(Scalar::Constant)).collect(),
-        };
-        let value = settled(&ctx.with_calls(), |ctx| call.eval(&[], &[], ctx)).await?;
-        let Drawn { values, taken } = self.drawn.entry(lock.slot).or_default();
-        values.insert(*taken, (lock.arguments, value));
+    /// From the first advisory lock on, the execution keeps its plan and its executor.
+    pub fn has_acted(&self) -> bool {
+        self.locks > 0
+    }
+
+    /// Whether the last attempt has come to new advisory locks. Its outcome means nothing then.
+    pub fn wants_locks(&self) -> bool {
+        !self.wanted.is_empty()
+    }
+
+    /// Takes them as far as the guesses were right, and keeps their values for the next attempts.
+    pub async fn take_locks(&mut self, ctx: &StatementContext) -> Result<()> {
+        let ctx = &ctx.with_calls();
+        for lock in std::mem::take(&mut self.wanted) {
+            self.locks += 1;
+            let call = Scalar::Call {
+                function: lock.function,
+                integers: None,
+                arguments: (lock.arguments.iter().cloned().map(Scalar::Constant)).collect(),
+            };
+            let value = settled(ctx, |ctx| call.eval(&[], &[], ctx)).await?;
+            let is_as_guessed = lock.guess.as_ref() == Some(&value);
+            let drawn = self.drawn.entry(lock.slot).or_default();
+            drawn.values.push((lock.arguments, value));
+            if !is_as_guessed {
+                break;
+            }
+            ctx.pace().await?;
+        }
         Ok(())
+    }
+
+    /// The value of an advisory lock, or a guess. No lock is forgotten, in whatever order the rows come this time.
+    fn lock(&mut self, slot: Slot, function: &Arc<ScalarFunction>, arguments: Row) -> Flow<Datum> {
+        let Drawn { values, taken } = self.drawn.entry(slot).or_default();
+        if let Some(later) = values[*taken..].iter().position(|it| it.0 == arguments) {
+            values.swap(*taken, *taken + later);
+            *taken += 1;
+            return Ok(values[*taken - 1].1.clone());
+        }
+        let last = values.last().filter(|_| self.wanted.len() < self.locks);
+        let guess = last.map(|(_, value)| value.clone());
+        self.wanted.push(WantedLock {
+            slot,
+            function: Arc::clone(function),
+            arguments,
+            guess: guess.clone(),
+        });
+        guess.ok_or(Stop::Waiting)
     }
 }
 
@@ -78,19 +121,12 @@ impl Execution<'_> {
         }
         let arguments: Row = (arguments.iter().map(|it| self.eval(it))).collect::<Flow<_>>()?;
         let bytes = size_of::<Row>() + arguments.iter().map(Datum::memory_size).sum::<usize>();
-        let Drawn { values, taken } = self.draws.drawn.entry(slot).or_default();
-        let is_same = |(known, _): &(Row, Datum)| *known == arguments;
         if function.is_advisory() {
-            // No lock is forgotten, in whatever order the rows come this time.
-            let Some(later) = values[*taken..].iter().position(is_same) else {
-                return Err(Stop::Locks(Box::new(WantedLock {
-                    slot,
-                    function: Arc::clone(function),
-                    arguments,
-                })));
-            };
-            values.swap(*taken, *taken + later);
-        } else if !values.get(*taken).is_some_and(is_same) {
+            self.hold(bytes)?;
+            return self.draws.lock(slot, function, arguments);
+        }
+        let Drawn { values, taken } = self.draws.drawn.entry(slot).or_default();
+        if values.get(*taken).is_none_or(|it| it.0 != arguments) {
             values.truncate(*taken);
             values.push((arguments, call.eval(&self.slots, &self.slots, self.ctx)?));
         }

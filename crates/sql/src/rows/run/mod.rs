@@ -54,7 +54,7 @@ const CHECK_WORK: f64 = 20.0;
 pub enum Stop {
     /// The consumer of the node with this number has all that it wants.
     Enough(usize),
-    /// Enough reads are waiting to be sent.
+    /// Enough reads are waiting to be sent, or advisory locks to be taken.
     Waiting,
     TooMuchWork,
     /// DataFusion would have been quicker.
@@ -66,8 +66,6 @@ pub enum Stop {
     Outdated(usize),
     /// It has come to a stage that has not run.
     Gathered(Box<stages::Gathered>),
-    /// It has come to an advisory lock that has not been taken.
-    Locks(Box<draws::WantedLock>),
     Failed(Error),
 }
 
@@ -164,7 +162,7 @@ impl Limits {
     };
 }
 
-/// The outcome means nothing if `reads` has some waiting afterwards.
+/// The outcome means nothing if `reads` has some waiting afterwards, or `draws` wants locks.
 pub fn attempt(
     plan: &Plan,
     given: &Given<'_>,
@@ -174,7 +172,7 @@ pub fn attempt(
     limits: Limits,
 ) -> Flow<Answer> {
     draws.rewind();
-    let has_acted = draws.has_acted || staged.is_some_and(Staged::has_acted);
+    let has_acted = draws.has_acted() || staged.is_some_and(Staged::has_acted);
     let mut slots = Vec::with_capacity(plan.types.len());
     slots.extend_from_slice(&given.params[..plan.parameters]);
     slots.resize_with(plan.types.len(), || Datum::Null);
@@ -228,6 +226,7 @@ pub fn attempt(
         })
     });
     let is_last = match &flow {
+        _ if execution.draws.wants_locks() => false,
         Err(Stop::Failed(error)) => !crate::routines::replay::is_wanted(error),
         Err(Stop::Gathered(_)) => true,
         other => other.is_ok(),

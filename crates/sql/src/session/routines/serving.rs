@@ -211,7 +211,7 @@ impl Server<'_> {
         );
         let is_volatile = callee.routine.volatility == Volatility::Volatile || firing.is_some();
         let txn = &mut self.session.active_mut()?.txn;
-        if is_volatile && !self.queue.lent.lock().has_ended() {
+        if (is_volatile || callee.calls_writer) && !self.queue.lent.lock().has_ended() {
             self.queue.exchange(txn);
             let statement = Some(txn.suspend_statement());
             let borrowed = Borrowed {
