@@ -21,7 +21,8 @@ const TABLES: &str = "
     INSERT INTO indexed (a, b) SELECT nullif(g * 5 % 13, 2), nullif(g % 7, 4) FROM generate_series(1, 40) g;
     INSERT INTO heap SELECT nullif(g % 4, 1), nullif(g % 6, 5) FROM generate_series(1, 14) g;
     INSERT INTO pairs SELECT nullif(g / 3, 0), nullif(g % 3, 0) FROM generate_series(0, 15) g;
-    CREATE FUNCTION twice(n bigint) RETURNS bigint LANGUAGE plpgsql AS 'BEGIN RETURN 2 * n; END';
+    CREATE FUNCTION twice(n bigint) RETURNS bigint LANGUAGE plpgsql AS 'BEGIN ASSERT true, ''so that it does not count as STABLE''; RETURN 2 * n; END';
+    CREATE FUNCTION less(n bigint) RETURNS bigint LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT max(a) FROM keyed WHERE a < n); END';
     CREATE FUNCTION half(n bigint) RETURNS bigint LANGUAGE plpgsql IMMUTABLE AS 'BEGIN RETURN n / 2; END';
     CREATE FUNCTION below(n bigint) RETURNS bigint LANGUAGE plpgsql STABLE AS 'BEGIN RETURN (SELECT count(*) FROM keyed WHERE a < n); END'";
 
@@ -114,12 +115,12 @@ const OVER_SUBPLANS: &[&str] = &[
     "SELECT x.a, twice(x.b) + floor(random())::int b FROM @ x WHERE ?x AND EXISTS (SELECT 1 FROM @ y WHERE y.a = x.b) ORDER BY 1, 2 LIMIT # + 1",
 ];
 
-/// With a routine that only computes, one that needs the session, and a volatile one.
+/// With a routine that only computes, one that needs the session, a volatile one, and a volatile one that only reads.
 const WITH_ROUTINES: &[&str] = &[
     "SELECT [twice|below](x.a) a, y.b FROM @ x [|LEFT] JOIN @ y ON x.b = y.a WHERE ?x ORDER BY x.a, 2 LIMIT # + 1",
     "SELECT c a, y.b FROM @ x CROSS JOIN [twice|below](x.a) c [|LEFT] JOIN @ y ON y.a = [c|x.b] WHERE ?x",
     "SELECT [half|below](x.a) a, y.b FROM @ x [|LEFT] JOIN @ y ON x.b = y.a WHERE ?x AND [half|below](y.b) [>|<] # AND ?y",
-    "SELECT x.a, y.b FROM @ x JOIN @ y ON y.a = [half|below](x.b) WHERE ?x",
+    "SELECT x.a, y.b FROM @ x JOIN @ y ON y.a = [half|below|less](x.b) WHERE ?x",
     "SELECT x.a, [half|below](x.b) b FROM @ x WHERE ?x AND EXISTS (SELECT 1 FROM @ y WHERE y.a = x.b) ORDER BY 1, 2 LIMIT # + 1",
 ];
 
