@@ -238,8 +238,8 @@ pub(super) fn calls_reading_routine(plan: &LogicalPlan) -> bool {
     plan_has_call(plan, only_reads)
 }
 
-/// Whether a query has such a condition or one that [`only_reads`], or one above a select list that takes locks, outside of the subqueries in its expressions.
-/// A LATERAL query that takes locks counts as one.
+/// Whether a query has a condition that acts or calls a routine that only reads, or one above a select list that takes locks, outside of the
+/// subqueries in its expressions. A LATERAL query that takes locks counts as one.
 pub(crate) fn has_acting_filter(plan: &LogicalPlan) -> bool {
     let is_filter = |node: &LogicalPlan| {
         if let Some((_, query, _)) = super::nested::lateral_join_of(node) {

@@ -93,7 +93,6 @@ impl Binder<'_> {
             evaluation: Evaluation::Session,
             may_be_denied: false,
             only_reads: false,
-            calls_writer: false,
             body: None,
         };
         let resolved = Resolved {

@@ -143,7 +143,6 @@ mod routine_conditions;
 mod routine_overloads;
 pub(crate) mod routine_permission;
 pub(crate) mod routine_reads;
-mod routine_writes;
 mod row_order;
 pub mod runtime;
 mod safeguards;

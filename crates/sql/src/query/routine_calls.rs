@@ -398,8 +398,6 @@ impl Binder<'_> {
             callee.evaluation = Evaluation::Inline(body.compiled);
             return Ok(call_of(callee, volatility, arguments));
         }
-        callee.calls_writer =
-            routine.volatility == Volatility::Stable && self.planner.calls_writer(&routine);
         let is_constant = routine.volatility != Volatility::Volatile
             && !self.changes_settings
             && arguments

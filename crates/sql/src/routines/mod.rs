@@ -12,6 +12,7 @@
 //!   statements takes a snapshot of its own.
 //! - Other routines get a read-only view of the calling statement's snapshot. So does a volatile one in a place where nothing is
 //!   lent, such as the check of a new constraint: no call ever waits for the transaction.
+//! - A STABLE routine may call a VOLATILE one that writes. That fails in the view, and the call then begins again in the transaction.
 //!
 //! Two kinds of calls need no queue while rows are read, and so can choose an index or stand in any condition ([`Evaluation`]).
 //! Others are first tried without it (`trial`). The row executor begins again after each that needs it (`replay`).
@@ -57,8 +58,6 @@ pub struct Callee {
     pub may_be_denied: bool,
     /// It is VOLATILE and counts as STABLE in its statement: see [`crate::query::routine_reads`].
     pub only_reads: bool,
-    /// It is STABLE, and runs in the transaction all the same: see `query::routine_writes`.
-    pub calls_writer: bool,
     /// What the row executor may run in the place of the call.
     pub body: Option<Arc<crate::query::routine_bodies::Body>>,
 }
@@ -138,7 +137,6 @@ impl Callee {
             evaluation: Evaluation::Session,
             may_be_denied: false,
             only_reads: false,
-            calls_writer: false,
             body: None,
         })
     }

@@ -30,7 +30,7 @@ pub const SEARCH_TEST: f64 = 1.0;
 pub const PROBE_TEST: f64 = 0.2;
 /// A call of a routine that only computes.
 pub const ROUTINE: f64 = 2.0;
-/// An advisory lock, with the attempt that it ends.
+/// An advisory lock, with its share of the attempts that it causes.
 const ADVISORY_LOCK: f64 = 100.0;
 /// Making a row of a system catalog.
 pub const CATALOG_ROW: f64 = 3.0;

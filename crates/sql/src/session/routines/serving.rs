@@ -5,7 +5,7 @@ use crate::context::StatementContext;
 use crate::dml::DmlResult;
 use crate::explain::profile::Profile;
 use crate::response::{RowSet, RowSource};
-use crate::routines::{CallQueue, Defined, Request};
+use crate::routines::{CallQueue, Callee, Defined, Firing, Request};
 use crate::session::Session;
 use crate::session::prepared::{Plan, Prepared};
 use crate::spool::Spool;
@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering;
 use txn::kv::ReadScope;
 use txn::{Suspended, Transaction};
 use types::routine::Volatility;
-use types::{Datum, Error, Result};
+use types::{Datum, Error, Result, SqlState};
 
 /// A session whose transaction a statement has taken.
 pub(in crate::session) struct Serving<'s> {
@@ -210,19 +210,17 @@ impl Server<'_> {
             request.firing.take(),
         );
         let is_volatile = callee.routine.volatility == Volatility::Volatile || firing.is_some();
-        let txn = &mut self.session.active_mut()?.txn;
-        if (is_volatile || callee.calls_writer) && !self.queue.lent.lock().has_ended() {
-            self.queue.exchange(txn);
-            let statement = Some(txn.suspend_statement());
-            let borrowed = Borrowed {
-                session: self.session,
-                queue: &self.queue,
-                statement,
-            };
-            borrowed.note_what_stays();
-            return Frame::call(&mut *borrowed.session, callee, arguments, firing, false).await;
+        let (is_lent, may_write) = {
+            let lent = self.queue.lent.lock();
+            (!lent.has_ended(), lent.may_write())
+        };
+        if is_volatile && is_lent {
+            return self.in_transaction(callee, arguments, firing).await;
         }
-        let view = &request.view;
+        let may_begin_again =
+            callee.routine.volatility == Volatility::Stable && is_lent && may_write;
+        let again = may_begin_again.then(|| (Arc::clone(&callee), arguments.clone()));
+        let (view, txn) = (&request.view, &mut self.session.active_mut()?.txn);
         let at = match is_volatile && self.is_scoped {
             true => view.shards.read_timestamp(ReadScope::All).await?,
             false => view.at,
@@ -237,7 +235,33 @@ impl Server<'_> {
         if let Some(reads) = &view.reads {
             reads.lock().extend(used.take_reads());
         }
-        answer
+        match (answer, again) {
+            (Err(error), Some((callee, arguments)))
+                if error.state == SqlState::READ_ONLY_SQL_TRANSACTION =>
+            {
+                Box::pin(self.in_transaction(callee, arguments, None)).await
+            }
+            (answer, _) => answer,
+        }
+    }
+
+    /// Runs a routine in the transaction that the statement has lent.
+    async fn in_transaction(
+        &mut self,
+        callee: Arc<Callee>,
+        arguments: Vec<Datum>,
+        firing: Option<Firing>,
+    ) -> Result<Datum> {
+        let txn = &mut self.session.active_mut()?.txn;
+        self.queue.exchange(txn);
+        let statement = Some(txn.suspend_statement());
+        let borrowed = Borrowed {
+            session: self.session,
+            queue: &self.queue,
+            statement,
+        };
+        borrowed.note_what_stays();
+        Frame::call(&mut *borrowed.session, callee, arguments, firing, false).await
     }
 }
 
