@@ -6,7 +6,7 @@
 //!
 //! Most functions are VOLATILE because nothing else was said. Such a one takes a snapshot of its own. A statement that neither writes,
 //! locks nor has other volatile calls cannot tell that from its own snapshot, so there the function counts as STABLE. One that calls
-//! PL/pgSQL does not, unless that [only reads](super::routine_reads): it may be there to raise an error, also where nothing reads its value.
+//! PL/pgSQL does not, unless that only reads (`query::routine_reads`): it may be there to raise an error, also where nothing reads its value.
 
 use super::binder::{Binder, Bound, placeholder};
 use super::coerce::can_cast;

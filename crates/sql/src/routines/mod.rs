@@ -56,7 +56,7 @@ pub struct Callee {
     pub evaluation: Evaluation,
     /// The role of the plan may not call it, which is an error only if it comes to that.
     pub may_be_denied: bool,
-    /// It is VOLATILE and counts as STABLE in its statement: see [`crate::query::routine_reads`].
+    /// It is VOLATILE and counts as STABLE in its statement: see `query::routine_reads`.
     pub only_reads: bool,
     /// What the row executor may run in the place of the call.
     pub body: Option<Arc<crate::query::routine_bodies::Body>>,
