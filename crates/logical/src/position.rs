@@ -67,6 +67,8 @@ mod tests {
     fn only_the_end_of_a_transaction_passes_it() {
         let at = Timestamp::from_millis(1_800_000_000_000);
         assert_eq!(passed(after(at)), at);
+        // pg-logical-replication 2.5.0 confirms one more (`findings/pg-logical-replication-skips-next-commit.sh`).
+        assert_eq!(passed(Lsn(after(at).0 + 1)), at);
         let changes = (0..40).flat_map(|number| [true, false].map(|it| change(at, number, it)));
         for inside in changes.chain([begin(at), commit(at)]) {
             assert_eq!(passed(inside), at.prev());
