@@ -187,6 +187,8 @@ pub struct ExprSettings {
     pub user: Arc<str>,
     pub session_user: Arc<str>,
     pub authority: crate::access::Authority,
+    /// `session_replication_role` is `replica`. It says which rules apply.
+    pub is_replica: bool,
     pub database: Arc<str>,
     /// Schemas searched for unqualified names, `pg_catalog` implied first.
     pub search_path: Arc<[String]>,

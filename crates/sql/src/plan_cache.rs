@@ -62,7 +62,7 @@ impl PlanCache {
 
     /// Statements mean the same in sessions with the same of these.
     ///
-    /// Literals of dates and their like are read when a plan is made, hence the zone and the styles.
+    /// Literals of dates and their like are read when a plan is made, hence the zone and the styles. So are rules applied, hence the replication role.
     pub fn space(&self, settings: &ExprSettings) -> u64 {
         let Authority {
             role,
@@ -73,6 +73,7 @@ impl PlanCache {
             &settings.search_path,
             &settings.time_zone.name,
             settings.style,
+            settings.is_replica,
         );
         // Privileges are checked when a plan is made, so no choice of settings may lead to the space of another role.
         let digest = Sha256::new()

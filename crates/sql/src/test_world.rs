@@ -126,6 +126,7 @@ impl World {
                 user: "phantom".into(),
                 session_user: "phantom".into(),
                 authority: crate::access::Authority::SYSTEM,
+                is_replica: false,
                 database: "phantom".into(),
                 search_path: vec!["public".to_string()].into(),
                 application_name: "test".into(),

@@ -115,13 +115,35 @@ pub struct Trigger {
     pub comment: Option<String>,
 }
 
-/// Under which `session_replication_role` a trigger fires.
+/// Under which `session_replication_role` a trigger fires or a rule applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Enabled {
     Origin,
     Replica,
     Always,
     Never,
+}
+
+impl Enabled {
+    /// `is_replica`: the setting is `replica`.
+    pub fn holds(self, is_replica: bool) -> bool {
+        match self {
+            Enabled::Origin => !is_replica,
+            Enabled::Replica => is_replica,
+            Enabled::Always => true,
+            Enabled::Never => false,
+        }
+    }
+
+    /// As `tgenabled` and `ev_enabled` have it.
+    pub fn code(self) -> char {
+        match self {
+            Enabled::Origin => 'O',
+            Enabled::Replica => 'R',
+            Enabled::Always => 'A',
+            Enabled::Never => 'D',
+        }
+    }
 }
 
 impl Routine {

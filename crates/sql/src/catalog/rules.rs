@@ -3,7 +3,8 @@
 use super::Catalog;
 use super::descriptor::{ObjectId, View};
 use super::lookups::Key;
-use serde::{Deserialize, Serialize};
+use super::routines::Enabled;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use types::routine::Event;
 
 /// What is done beside or in place of an INSERT, UPDATE or DELETE.
@@ -19,13 +20,41 @@ pub struct Rule {
     pub body: Vec<String>,
     /// Tables and views that the texts name.
     pub depends_on: Vec<ObjectId>,
-    pub is_enabled: bool,
+    #[serde(rename = "is_enabled", with = "Switch")]
+    pub enabled: Enabled,
     pub comment: Option<String>,
 }
 
+/// How [`Rule::enabled`] is stored. Earlier builds know only the first form.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum Switch {
+    IsOn(bool),
+    ByRole(Enabled),
+}
+
+impl Switch {
+    fn serialize<S: Serializer>(enabled: &Enabled, to: S) -> Result<S::Ok, S::Error> {
+        let stored = match enabled {
+            Enabled::Origin | Enabled::Never => Switch::IsOn(enabled.holds(false)),
+            Enabled::Replica | Enabled::Always => Switch::ByRole(*enabled),
+        };
+        Serialize::serialize(&stored, to)
+    }
+
+    fn deserialize<'d, D: Deserializer<'d>>(from: D) -> Result<Enabled, D::Error> {
+        Ok(match Deserialize::deserialize(from)? {
+            Switch::IsOn(true) => Enabled::Origin,
+            Switch::IsOn(false) => Enabled::Never,
+            Switch::ByRole(enabled) => enabled,
+        })
+    }
+}
+
 impl Rule {
-    pub fn is_for(&self, event: Event) -> bool {
-        self.is_enabled && self.event == event
+    /// `is_replica`: what `session_replication_role` says.
+    pub fn is_for(&self, event: Event, is_replica: bool) -> bool {
+        self.enabled.holds(is_replica) && self.event == event
     }
 
     /// Nothing is left of a statement that it is for.
@@ -36,12 +65,12 @@ impl Rule {
 
 impl View {
     /// A trigger or a rule does what such a statement asks, so that it does not go to the relation below.
-    pub fn carries_out(&self, event: Event) -> bool {
+    pub fn carries_out(&self, event: Event, is_replica: bool) -> bool {
         self.has_instead_of(event)
             || self
                 .rules
                 .iter()
-                .any(|it| it.is_for(event) && it.replaces())
+                .any(|it| it.is_for(event, is_replica) && it.replaces())
     }
 }
 

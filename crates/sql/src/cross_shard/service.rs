@@ -130,6 +130,7 @@ impl Instance {
     fn slice_context(&self, settings: Settings, cancel: CancelToken) -> StatementContext {
         // No function of a fragment looks at the names or the role, which has no rights.
         let own = Arc::new(ExprSettings {
+            is_replica: false,
             region: None,
             time_zone: settings.time_zone.as_str().into(),
             style: settings.style,

@@ -389,8 +389,18 @@ pub(super) async fn apply(
         AlterTableOperation::ReplicaIdentity { identity } => {
             super::publication::set_identity(d, &table, identity)
         }
-        AlterTableOperation::EnableRule { name } => super::rule::switch(d, &table, name, true),
-        AlterTableOperation::DisableRule { name } => super::rule::switch(d, &table, name, false),
+        AlterTableOperation::EnableRule { name } => {
+            super::rule::switch(d, &table, name, Enabled::Origin)
+        }
+        AlterTableOperation::EnableReplicaRule { name } => {
+            super::rule::switch(d, &table, name, Enabled::Replica)
+        }
+        AlterTableOperation::EnableAlwaysRule { name } => {
+            super::rule::switch(d, &table, name, Enabled::Always)
+        }
+        AlterTableOperation::DisableRule { name } => {
+            super::rule::switch(d, &table, name, Enabled::Never)
+        }
         AlterTableOperation::DisableTrigger { name } => {
             super::trigger::switch(d, &table, name, Enabled::Never)
         }

@@ -118,6 +118,7 @@ impl World {
             user: SUPERUSER.into(),
             session_user: SUPERUSER.into(),
             authority: crate::access::Authority::SYSTEM,
+            is_replica: false,
             database: DEFAULT_DATABASE.into(),
             search_path: vec!["$user".to_string(), "public".to_string()].into(),
             application_name: "".into(),

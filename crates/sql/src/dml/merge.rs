@@ -156,7 +156,7 @@ pub(super) fn plan(
         return Err(Error::new(types::SqlState::FEATURE_NOT_SUPPORTED, message)
             .detail("This operation is not supported for foreign tables."));
     }
-    if table.rules.iter().any(|it| it.is_enabled) {
+    if (table.rules.iter()).any(|it| it.enabled.holds(planner.settings.is_replica)) {
         return Err(has_rules(&table.name));
     }
     let (set, target) = PreparedSet::with_target(planner, &table, syntax::is_only(stored))?;

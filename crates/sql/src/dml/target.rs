@@ -78,7 +78,9 @@ pub(super) fn target_table(
         Relation::Table(table) => Ok(table.with_xmin(
             planner.surrounding.shows_xmin || planner.catalog.triggers_read_xmin(&table),
         )),
-        Relation::View(view) if view.carries_out(event) => Ok(Arc::new(view.as_target())),
+        Relation::View(view) if view.carries_out(event, planner.settings.is_replica) => {
+            Ok(Arc::new(view.as_target()))
+        }
         Relation::View(_) => Err(Error::new(
             SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
             format!("cannot {verb} view \"{relation}\""),

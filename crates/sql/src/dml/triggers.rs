@@ -140,7 +140,7 @@ impl PreparedTrigger {
             && (event != Event::Update
                 || wanted.is_empty()
                 || wanted.iter().any(|it| columns.contains(it)))
-            && (*enabled == Enabled::Always || is_replica == (*enabled == Enabled::Replica))
+            && enabled.holds(is_replica)
     }
 
     /// Its WHEN.

@@ -8,7 +8,7 @@ use super::usage::{SPECIFIC, Values, named};
 use super::value::*;
 use super::{extension_functions, function_names, routine_text};
 use crate::catalog::descriptor::PG_CATALOG_OID;
-use crate::catalog::routines::{Enabled, Routine, pseudo};
+use crate::catalog::routines::{Routine, pseudo};
 use crate::catalog::store::BOOTSTRAP_ROLE_OID;
 use crate::context::StatementContext;
 use crate::query::type_names::kept_id;
@@ -250,12 +250,6 @@ pub fn pg_trigger(ctx: &Listing<'_>) -> Result<Vec<Row>> {
             Timing::InsteadOf => 64,
         };
         let events: usize = it.events.iter().map(|event| 4 << *event as usize).sum();
-        let enabled = match it.enabled {
-            Enabled::Origin => 'O',
-            Enabled::Replica => 'R',
-            Enabled::Always => 'A',
-            Enabled::Never => 'D',
-        };
         out.push(&[
             ("oid", oid(it.oid)),
             ("tgrelid", oid(relation)),
@@ -273,7 +267,7 @@ pub fn pg_trigger(ctx: &Listing<'_>) -> Result<Vec<Row>> {
                 "tgtype",
                 int2(usize::from(it.for_each_row) + timing + events),
             ),
-            ("tgenabled", character(enabled)),
+            ("tgenabled", character(it.enabled.code())),
             (
                 "tgconstraint",
                 oid(if it.is_constraint { it.oid } else { 0 }),

@@ -49,10 +49,7 @@ pub(super) fn pg_rewrite(ctx: &StatementContext) -> Result<Vec<Row>> {
             ("rulename", text(&rule.name)),
             ("ev_class", oid(relation)),
             ("ev_type", character(event)),
-            (
-                "ev_enabled",
-                character(if rule.is_enabled { 'O' } else { 'D' }),
-            ),
+            ("ev_enabled", character(rule.enabled.code())),
             ("is_instead", bool(rule.is_instead)),
             ("ev_qual", text(rule.when.as_deref().unwrap_or("<>"))),
             ("ev_action", text(&action_tree(event))),

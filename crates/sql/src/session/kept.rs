@@ -297,6 +297,7 @@ impl ExprSettings {
         self.authority = settings.authority();
         self.user = catalog.role_text(self.authority.role).into();
         self.session_user = catalog.role_text(settings.session_role()).into();
+        self.is_replica = settings.is_replica();
         self.style = settings.style();
         self.time_zone = settings.get("timezone").unwrap_or_default()[..].into();
         self.application_name = settings.get("application_name").unwrap_or_default().into();

@@ -165,6 +165,7 @@ impl Session {
             user: Arc::clone(&identity.user),
             session_user: Arc::clone(&identity.user),
             authority: shared.settings.lock().authority(),
+            is_replica: false,
             database: Arc::clone(&identity.database),
             search_path: Arc::new([]),
             application_name: "".into(),

@@ -14,6 +14,7 @@ use super::view::{bind_relations, quoted_ident};
 use super::{DdlContext, cleanup, definition_types, rows};
 use crate::catalog::Relation;
 use crate::catalog::descriptor::*;
+use crate::catalog::routines::Enabled;
 use crate::catalog::rules::Rule;
 use crate::pg_catalog::relations::schema_name;
 use crate::routines::PlannedCalls;
@@ -40,15 +41,15 @@ pub(super) async fn execute(
     }
 }
 
-/// ENABLE RULE and DISABLE RULE.
+/// ENABLE \[REPLICA | ALWAYS\] RULE and DISABLE RULE.
 pub(super) fn switch(
     d: &mut DdlContext<'_>,
     table: &Table,
     name: &ast::Ident,
-    is_enabled: bool,
+    enabled: Enabled,
 ) -> Result<()> {
     let mut changed = table.clone();
-    changed.rules[position(&table.rules, &table.name, &ident(name))?].is_enabled = is_enabled;
+    changed.rules[position(&table.rules, &table.name, &ident(name))?].enabled = enabled;
     d.put_table(changed).map(drop)
 }
 
@@ -84,7 +85,7 @@ async fn change(d: &mut DdlContext<'_>, statement: &RuleStatement) -> Result<&'s
             let mut rule = define(d, &table, name, create).await?;
             if let Some(place) = place.ok().filter(|_| create.or_replace) {
                 let old = table.rules.remove(place);
-                (rule.oid, rule.comment, rule.is_enabled) = (old.oid, old.comment, old.is_enabled);
+                (rule.oid, rule.comment, rule.enabled) = (old.oid, old.comment, old.enabled);
             }
             table.rules.push(rule);
             "CREATE RULE"
@@ -171,7 +172,7 @@ async fn define(
             when,
             body,
             depends_on: named.into_iter().collect(),
-            is_enabled: true,
+            enabled: Enabled::Origin,
             comment: None,
         };
         with_calls_bound(d, &table, rule)

@@ -42,6 +42,7 @@ pub(super) fn plan(
     if planner.surrounding.is_applied {
         return Ok(None);
     }
+    let is_replica = planner.settings.is_replica;
     let (table, alias, event) = match named_target(planner, statement) {
         Some((Relation::Table(table), alias, event)) if !table.rules.is_empty() => {
             (table, alias, event)
@@ -50,8 +51,8 @@ pub(super) fn plan(
             let is_conditional = view
                 .rules
                 .iter()
-                .any(|it| it.is_for(event) && it.is_instead);
-            if is_conditional && !view.carries_out(event) {
+                .any(|it| it.is_for(event, is_replica) && it.is_instead);
+            if is_conditional && !view.carries_out(event, is_replica) {
                 return Err(not_updatable(
                     &view,
                     event,
@@ -62,8 +63,8 @@ pub(super) fn plan(
         }
         _ => return Ok(None),
     };
-    refuse_on_conflict(&table, statement)?;
-    if !table.rules.iter().any(|it| it.is_for(event)) {
+    refuse_on_conflict(&table, statement, is_replica)?;
+    if !table.rules.iter().any(|it| it.is_for(event, is_replica)) {
         return Ok(None);
     }
     rewrite(planner, statement, &table, &alias, event, declared).map(Some)
@@ -137,7 +138,8 @@ fn rewrite(
         );
         return Err(Error::new(SqlState::INVALID_OBJECT_DEFINITION, message));
     }
-    let rules = Vec::from_iter(table.rules.iter().filter(|it| it.is_for(event)));
+    let is_replica = planner.settings.is_replica;
+    let rules = Vec::from_iter(table.rules.iter().filter(|it| it.is_for(event, is_replica)));
     let mut plan = plan_as_written(planner, statement, declared)?;
     let source = Source::of(planner, table, alias, statement, &plan, declared)?;
     let of_actions = Planner {
@@ -286,9 +288,11 @@ fn must_have_returning(
     }
 }
 
-fn refuse_on_conflict(table: &Table, statement: &ast::Statement) -> Result<()> {
-    let is_in_the_way =
-        |it: &Rule| it.is_for(Event::Update) || it.is_for(Event::Insert) && !it.body.is_empty();
+fn refuse_on_conflict(table: &Table, statement: &ast::Statement, is_replica: bool) -> Result<()> {
+    let is_in_the_way = |it: &Rule| {
+        it.is_for(Event::Update, is_replica)
+            || it.is_for(Event::Insert, is_replica) && !it.body.is_empty()
+    };
     match statement {
         ast::Statement::Insert(insert)
             if insert.on.is_some() && table.rules.iter().any(is_in_the_way) =>

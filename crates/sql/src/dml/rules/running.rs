@@ -12,7 +12,7 @@ use crate::query::planner::AnalyzedQuery;
 use futures::future::BoxFuture;
 use std::collections::BTreeSet;
 use txn::Transaction;
-use types::{Datum, Error, Result};
+use types::{Datum, Result};
 
 pub(in crate::dml) struct Rewritten {
     pub(super) steps: Vec<Step>,
@@ -104,11 +104,6 @@ impl Rewritten {
         params: &'a [Datum],
     ) -> BoxFuture<'a, Result<DmlResult>> {
         Box::pin(async move {
-            if ctx.is_replica() {
-                return Err(Error::unsupported(
-                    "a statement with rules under session_replication_role = replica",
-                ));
-            }
             let (mut ctx, mut result) = (ctx.clone(), DmlResult::default());
             for (at, step) in self.steps.iter().enumerate() {
                 if at > 0 {

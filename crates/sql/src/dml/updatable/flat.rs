@@ -239,6 +239,7 @@ pub(in crate::dml) fn base_columns(table: &Table) -> Vec<(String, Expr)> {
 impl Flat {
     pub fn of(planner: &Planner<'_>, view: &Arc<View>, event: Event) -> Result<Flat> {
         let (mut views, mut next) = (Vec::new(), Arc::clone(view));
+        let is_replica = planner.settings.is_replica;
         let table = loop {
             let simple = simple(planner.catalog, &next)
                 .map_err(|which| not_updatable(&next, event, which))?;
@@ -248,7 +249,7 @@ impl Flat {
                 Relation::Table(table) => break table.with_xmin(planner.surrounding.shows_xmin),
                 Relation::View(below)
                     if below.has_instead_of(event)
-                        || below.rules.iter().any(|it| it.is_for(event)) =>
+                        || below.rules.iter().any(|it| it.is_for(event, is_replica)) =>
                 {
                     break Arc::new(below.as_target());
                 }

@@ -56,7 +56,9 @@ pub(super) fn plan(
     declared: &mut Vec<Option<SqlType>>,
 ) -> Result<Option<DmlPlan>> {
     let (view, alias, event) = match named_target(planner, statement) {
-        Some((Relation::View(view), alias, event)) if !view.carries_out(event) => {
+        Some((Relation::View(view), alias, event))
+            if !view.carries_out(event, planner.settings.is_replica) =>
+        {
             (view, alias, event)
         }
         _ => return Ok(None),

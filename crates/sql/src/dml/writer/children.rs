@@ -315,7 +315,7 @@ impl Writer<'_> {
     }
 
     async fn begin_action(&mut self, target: &Prepared, event: Event, set: &[usize]) -> Result<()> {
-        if target.table.rules.iter().any(|it| it.is_for(event)) {
+        if (target.table.rules.iter()).any(|it| it.is_for(event, self.ctx.settings.is_replica)) {
             return Err(Error::unsupported(format!(
                 "the action of a foreign key on table \"{}\", which has a rule for it,",
                 target.table.name
