@@ -305,7 +305,10 @@ pub(super) fn unknown(what: &str) -> DataFusionError {
 impl Function {
     fn of(udf: &ScalarUDF, registry: &Registry) -> Option<Function> {
         if let Some(cast) = CastUdf::of(udf) {
-            let is_portable = cast.rules.is_none() && is_plain(&cast.from) && is_plain(&cast.to);
+            let is_portable = cast.rules.is_none()
+                && !cast.ignores_style
+                && is_plain(&cast.from)
+                && is_plain(&cast.to);
             return is_portable.then(|| Function::Cast {
                 from: cast.from.clone(),
                 to: cast.to.clone(),

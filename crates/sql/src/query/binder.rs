@@ -415,6 +415,12 @@ impl<'p> Binder<'p> {
                     return Ok(Typed::new(expr, kept));
                 }
             }
+            let around = &self.planner.surrounding;
+            if (around.is_definition || around.is_unchecked && around.is_stored)
+                && let Some(cast) = super::casts::cast_in_default_style(&typed.ty, to, explicit)
+            {
+                return Ok(Typed::new(cast.call(typed.expr), to.clone()));
+            }
             if to.is_oid() || typed.ty.is_oid() {
                 self.saw_volatility(Volatility::Stable);
             }

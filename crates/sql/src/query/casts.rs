@@ -30,6 +30,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use types::datetime::{date_to_timestamp, timestamp_to_date};
 use types::packed::regconfig::REGCONFIG;
+use types::packed::timetz::TIMETZ;
 use types::packed::{Kind, Packed};
 use types::text::FormatContext;
 use types::timezone::TimeZone;
@@ -101,6 +102,8 @@ pub struct CastUdf {
     pub rules: Option<Arc<DomainRules>>,
     /// What takes the place of the built-in conversion in [`CastUdf::convert`]. No plan has such a one.
     pub conversion: Option<Arc<super::user_casts::Conversion>>,
+    /// See [`cast_in_default_style`].
+    pub ignores_style: bool,
     name: String,
     signature: Signature,
 }
@@ -194,6 +197,30 @@ pub fn cast_expr(expr: Expr, from: &SqlType, to: &SqlType, explicit: bool) -> Ex
     CastUdf::new(from.clone(), to.clone(), explicit).call(expr)
 }
 
+/// Whether it is a cast to text that PostgreSQL counts as immutable, unlike others of times, object ids and styled values.
+fn is_immutable_output(from: &SqlType, to: &SqlType) -> bool {
+    use SqlType::{Bytea, Float4, Float8, Oid};
+    (matches!(from, Float4 | Float8 | Bytea | Oid) || TIMETZ.is(from))
+        && to.uncollated().is_string()
+}
+
+/// Such a cast in a table's definition. There `extra_float_digits` and `bytea_output` must not count: an entry of an index is found
+/// again by computing it. `None` for other casts.
+pub(super) fn cast_in_default_style(
+    from: &SqlType,
+    to: &SqlType,
+    explicit: bool,
+) -> Option<CastUdf> {
+    is_immutable_output(from, to).then(|| {
+        let plain = CastUdf::new(from.clone(), to.clone(), explicit);
+        CastUdf {
+            ignores_style: true,
+            name: format!("{} in the default style", plain.name),
+            ..plain
+        }
+    })
+}
+
 /// A value that is one of several, as of a CASE. Those of `char(n)` with different lengths may be equal and differ in their
 /// blanks; a call tells the plan of that type, which Arrow's does not ([`super::equality`]).
 pub(super) fn one_of_several(expr: Expr, ty: &SqlType) -> Expr {
@@ -212,7 +239,8 @@ impl CastUdf {
         };
         let reads_clock = from.uncollated().is_string() && to.without_array().is_datetime();
         let has_style = to.uncollated().is_string() && is_styled(&from);
-        let volatility = if stable(&from) || stable(&to) || reads_clock || has_style {
+        let is_stable = stable(&from) || stable(&to) || reads_clock || has_style;
+        let volatility = if is_stable && !is_immutable_output(&from, &to) {
             Volatility::Stable
         } else {
             Volatility::Immutable
@@ -227,6 +255,7 @@ impl CastUdf {
             explicit,
             rules: None,
             conversion: None,
+            ignores_style: false,
             signature: Signature::any(1, volatility),
         }
     }
@@ -269,7 +298,10 @@ impl CastUdf {
         if let (Datum::Text(text), Some(kind)) = (value, self.collated_kind()) {
             return Ok(collated(kind, text));
         }
-        let format = format_context(&context.settings);
+        let mut format = format_context(&context.settings);
+        if self.ignores_style {
+            format.style = Default::default();
+        }
         cast_datum(value, &self.from, &self.to, self.explicit, &format, context)
     }
 
