@@ -54,6 +54,8 @@ const TERMS: &[&str] = &[
     "[(name, id) > ('N#', $1)|code < 'C#'|name BETWEEN 'n_' AND 'N#']",
     "code = ('c' || $1)::varchar",
     "[starts_with(name, 'n_')|starts_with(name, concat('n', $1))|name LIKE 'n!%%' ESCAPE '!'|name LIKE 'n_#' ESCAPE '']",
+    "[name|lower(name)] [~|~|~*|!~] ['^n#'|'^n#+$'|'^N#?#'|'n#'|'(?i)^n#'|'^(n)#*'|concat('^n', $1)]",
+    "[a <@ int4range($1, $1 + #)|int4range($2, NULL) @> a|at <@ tsrange($3::timestamp, NULL)|day <@ daterange(NULL, $3::date)]",
     "[|NOT] EXISTS (SELECT FROM (VALUES (1), (#)) v (x) WHERE x = a)",
 ];
 

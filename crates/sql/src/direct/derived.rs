@@ -3,7 +3,7 @@
 
 use super::access::{AccessPath, Locator, OrderColumn, conjuncts};
 use super::choice::{FIRST_EXPRESSION, Match, matching, plain_column};
-use super::implication::{Judge, bare, is_known};
+use super::implication::{Judge, Question, bare, is_known};
 use super::scalar::{LikeKind, Scalar};
 use super::{prefixes, probing};
 use crate::catalog::descriptor::{Index, IndexKey, IndexKind, Table};
@@ -299,6 +299,9 @@ impl Definition {
                         argument: argument.clone(),
                     })
             });
+            let is_pattern = matches!(operator, Operator::Like | Operator::LikeInAnyCase);
+            let found =
+                found.filter(|_| !is_pattern || !judge.ask(argument, Question::LacksTrigrams));
             used.extend(found.is_some().then_some(number));
             conditions.extend(found);
         }

@@ -40,6 +40,8 @@ pub(super) enum Question {
     Compares(Comparison, Datum, bool),
     /// It is a pattern whose matches lie in a range: see [`super::prefixes`].
     HasPrefix,
+    /// It is a pattern for which an index of trigrams would give all its rows.
+    LacksTrigrams,
     /// As a condition it holds, or does not.
     Holds(bool),
 }
@@ -80,6 +82,8 @@ impl Question {
             }
             Question::Holds(holds) => (*value == Datum::Bool(true)) == *holds,
             Question::HasPrefix => super::prefixes::range_of(&value).is_some(),
+            Question::LacksTrigrams => (value.as_str())
+                .is_some_and(|it| crate::inverted::trigrams_of_pattern(it).is_empty()),
         }
     }
 }

@@ -6,7 +6,9 @@
 //! | `a < x OR a = x AND b < y`, which is what `(a, b) < (x, y)` means | `a <= x` |
 //! | a `timestamp` or `date` beside a later kind of time: `created_at < now()` | a bound of its own type |
 //! | a `char(n)` equal to a `varchar`, as JDBC binds strings | equal as a `char(n)` |
-//! | `starts_with(a, x)` | `a LIKE` a pattern |
+//! | `starts_with(a, x)`, `a ~ x`, `a ~* x` | `a LIKE` or `ILIKE` a pattern |
+//! | `a <<= x` and its kin, of networks | `a` lies between the first and the last address of `x` |
+//! | `a <@ x`, of a range | `a` lies between the bounds of `x` |
 //! | `(a = 1) = true`, `(a = 1) IS TRUE`, `NOT (a <> 1 OR …)` | `a = 1` |
 
 use super::access::conjuncts;
@@ -15,10 +17,16 @@ use super::implication::is_written_alike;
 use super::scalar::{LikeKind, Scalar};
 use crate::context::StatementContext;
 use crate::functions::comparison::Comparison::{self, Eq, Gt, GtEq, Lt, LtEq, NotEq};
+use crate::functions::packed::network::{FIRST_ADDRESS, LAST_ADDRESS};
+use crate::functions::packed::ranges::{GREATEST_ELEMENT, LEAST_ELEMENT};
+use crate::functions::pattern::like_pattern;
+use crate::functions::{ArgType, Evaluate, ScalarFunction};
 use types::datetime::{
     DATE_INFINITY, DATE_NEG_INFINITY, MICROS_PER_SECOND, TIMESTAMP_INFINITY, TIMESTAMP_NEG_INFINITY,
 };
 use types::interval::MICROS_PER_DAY;
+use types::packed::inet::INET;
+use types::packed::range::is_range;
 use types::{Datum, Result, SqlType};
 
 /// No zone has moved its clocks by more than a day, so only changes within so many days of an instant bear on what lies before it.
@@ -69,24 +77,65 @@ pub fn terms(term: &Scalar, is_fixed: &dyn Fn(&Scalar) -> bool) -> Vec<Scalar> {
             function,
             arguments,
             ..
-        } => match (function.name, &arguments[..]) {
-            ("starts_with" | "op ^@", [text, prefix])
-                if is_fixed(prefix) && !text.is_volatile() =>
-            {
-                vec![Scalar::Like {
-                    kind: LikeKind::Sensitive,
-                    negated: false,
-                    escape: Some('\\'),
-                    text: Box::new(text.clone()),
-                    pattern: Box::new(prefix.clone().through(
-                        "as prefix",
-                        SqlType::Text,
-                        as_prefix,
-                    )),
-                }]
-            }
-            _ => Vec::new(),
-        },
+        } => of_call(function, arguments, is_fixed),
+        _ => Vec::new(),
+    }
+}
+
+fn of_call(
+    function: &ScalarFunction,
+    arguments: &[Scalar],
+    is_fixed: &dyn Fn(&Scalar) -> bool,
+) -> Vec<Scalar> {
+    let ([operand, value], [ArgType::Exact(of), ArgType::Exact(other)]) =
+        (arguments, &function.arguments[..])
+    else {
+        return Vec::new();
+    };
+    let (operand, of, value, other) = match function.name {
+        "op >>" | "op >>=" | "op @>" => (value, other, operand, of),
+        _ => (operand, of, value, other),
+    };
+    let is_element =
+        || other.as_made_range().is_none() && is_range(other) && !matches!(of, SqlType::Packed(_));
+    let is_usable = || is_fixed(value) && !operand.is_volatile();
+    let like = |kind, name, evaluate: Evaluate| {
+        vec![Scalar::Like {
+            kind,
+            negated: false,
+            escape: Some('\\'),
+            text: Box::new(operand.clone()),
+            pattern: Box::new(value.clone().through(name, SqlType::Text, evaluate)),
+        }]
+    };
+    let bound = |side, name, evaluate: Evaluate| {
+        compare(
+            operand,
+            side,
+            value.clone().through(name, of.clone(), evaluate),
+            false,
+        )
+    };
+    match (function.name, of) {
+        ("starts_with" | "op ^@", _) if is_usable() => {
+            like(LikeKind::Sensitive, "as prefix", as_prefix)
+        }
+        ("op ~", SqlType::Text) if is_usable() => {
+            like(LikeKind::Sensitive, "as pattern", as_pattern::<false>)
+        }
+        ("op ~*", SqlType::Text) if is_usable() => like(
+            LikeKind::Insensitive,
+            "as pattern in any case",
+            as_pattern::<true>,
+        ),
+        ("op <<" | "op <<=" | "op >>" | "op >>=", _) if INET.is(of) && is_usable() => vec![
+            bound(GtEq, "first address", FIRST_ADDRESS),
+            bound(LtEq, "last address", LAST_ADDRESS),
+        ],
+        ("op <@" | "op @>", _) if is_element() && is_usable() => vec![
+            bound(GtEq, "least element", LEAST_ELEMENT),
+            bound(LtEq, "greatest element", GREATEST_ELEMENT),
+        ],
         _ => Vec::new(),
     }
 }
@@ -258,4 +307,9 @@ fn as_prefix(_: &StatementContext, text: &[Datum]) -> Result<Datum> {
         .chars()
         .flat_map(|it| ['\\', it]);
     Ok(Datum::Text(String::from_iter(escaped.chain(['%'])).into()))
+}
+
+fn as_pattern<const IGNORE_CASE: bool>(_: &StatementContext, text: &[Datum]) -> Result<Datum> {
+    let expression = text[0].as_str().unwrap_or_default();
+    Ok(Datum::Text(like_pattern(expression, IGNORE_CASE).into()))
 }

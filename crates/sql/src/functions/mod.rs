@@ -28,7 +28,7 @@ mod kernels;
 mod math;
 mod operator_names;
 pub mod operators;
-mod packed;
+pub(crate) mod packed;
 mod partitions;
 pub mod pattern;
 pub(crate) mod quantified;

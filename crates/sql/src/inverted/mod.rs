@@ -40,6 +40,7 @@ pub use keys::entries;
 pub use lookup::{Condition, Lookup};
 pub use search::{Search, Step};
 pub use segment::Segment;
+pub use trigrams::of_pattern as trigrams_of_pattern;
 
 /// How many of `len` things in order are before a place. It takes few steps if they are few.
 fn count_before(len: usize, is_before: impl Fn(usize) -> bool) -> usize {

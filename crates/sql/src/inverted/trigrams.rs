@@ -58,7 +58,7 @@ pub(super) fn query(
 }
 
 /// Trigrams of every text that is LIKE the pattern, in whichever case.
-fn of_pattern(pattern: &str) -> Vec<Trigram> {
+pub fn of_pattern(pattern: &str) -> Vec<Trigram> {
     /// Where the text may have any character. No text has this one.
     const UNKNOWN: char = '\0';
     let (mut found, mut last) = (Vec::new(), [' '; 2]);

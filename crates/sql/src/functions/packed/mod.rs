@@ -8,8 +8,8 @@ mod geometry;
 mod id_snapshots;
 mod money;
 mod multiranges;
-mod network;
-mod ranges;
+pub mod network;
+pub mod ranges;
 pub(super) mod search;
 mod timetz;
 

@@ -1,9 +1,15 @@
 //! `inet`, `cidr`, `macaddr` and `macaddr8` (PostgreSQL's manual, section 9.12).
 
+use crate::functions::Evaluate;
 use crate::functions::define::*;
 use crate::functions::typed::typed;
 use types::Result;
 use types::packed::{Value, inet::Inet, macaddr::MacAddress, macaddr8::MacAddress8};
+
+/// The least and the greatest value that a network contains, in the order of keys.
+pub const FIRST_ADDRESS: Evaluate = typed!(|it: Inet| it.with(it.network().address, it.prefix));
+pub const LAST_ADDRESS: Evaluate =
+    typed!(|it: Inet| it.with(it.address | it.host_mask(), it.width));
 
 pub(super) fn register(d: &mut Definitions<'_>) {
     operators(d);
@@ -178,12 +184,40 @@ fn merged(a: Inet, b: Inet) -> Result<Inet> {
         .ok_or_else(|| invalid("cannot merge addresses from different families"))
 }
 
-/// An IPv4 network without the octets behind its prefix.
+/// A network without the octets or groups behind its prefix.
 fn abbreviated(a: Inet) -> String {
     let (host, kept) = (a.host(), usize::from(a.prefix.div_ceil(8).max(1)));
+    if a.width == 128 && !host.contains('.') {
+        let groups = std::net::Ipv6Addr::from(a.address).segments();
+        return format!(
+            "{}/{}",
+            with_gap(&groups[..kept.div_ceil(2).max(2)]),
+            a.prefix
+        );
+    }
+    // An IPv4 address may be the end of an IPv6 one.
+    let kept = kept.saturating_sub(usize::from(a.width - 32) / 8);
     format!(
         "{}/{}",
         host.split('.').take(kept).collect::<Vec<_>>().join("."),
         a.prefix
     )
+}
+
+/// With `::` for the first of the longest runs of zeros, even if that is one group.
+fn with_gap(groups: &[u16]) -> String {
+    let joined = |part: &[u16]| Vec::from_iter(part.iter().map(|it| format!("{it:x}"))).join(":");
+    let zeros_from = |at: usize| groups[at..].iter().take_while(|it| **it == 0).count();
+    match (0..groups.len())
+        .rev()
+        .map(|at| (at, zeros_from(at)))
+        .max_by_key(|it| it.1)
+    {
+        Some((at, zeros @ 1..)) => format!(
+            "{}::{}",
+            joined(&groups[..at]),
+            joined(&groups[at + zeros..])
+        ),
+        _ => joined(groups),
+    }
 }

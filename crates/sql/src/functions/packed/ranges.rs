@@ -1,10 +1,38 @@
 //! Ranges (PostgreSQL's manual, section 9.20).
 
+use crate::functions::Evaluate;
 use crate::functions::define::*;
 use crate::functions::typed::typed;
+use types::datetime::{
+    DATE_INFINITY, DATE_NEG_INFINITY, TIMESTAMP_INFINITY, TIMESTAMP_NEG_INFINITY,
+};
 use types::packed::range::{self, Cut, Range};
 use types::packed::{Kind, Value};
-use types::{Datum, Error, Result, SqlState};
+use types::{Datum, Error, Numeric, Result, SqlState, SqlType};
+
+/// A built-in range contains no value below the first, or above the second. NULL for an empty one.
+pub const LEAST_ELEMENT: Evaluate =
+    typed!(|it: Range| (it.cuts.as_ref()).map(|cuts| value_at(&cuts.0, it.kind())));
+pub const GREATEST_ELEMENT: Evaluate =
+    typed!(|it: Range| (it.cuts.as_ref()).map(|cuts| value_at(&cuts.1, it.kind())));
+
+/// At an end, the least or the greatest value of the range's subtype.
+fn value_at(cut: &Cut, kind: &Kind) -> Datum {
+    let [least, greatest] = match (cut, range::subtype(kind)) {
+        (Cut::At { value, .. }, _) => return value.0.clone(),
+        (_, SqlType::Int4) => [i32::MIN, i32::MAX].map(Datum::Int4),
+        (_, SqlType::Int8) => [i64::MIN, i64::MAX].map(Datum::Int8),
+        (_, SqlType::Date) => [DATE_NEG_INFINITY, DATE_INFINITY].map(Datum::Date),
+        (_, SqlType::Timestamp(_)) => {
+            [TIMESTAMP_NEG_INFINITY, TIMESTAMP_INFINITY].map(Datum::Timestamp)
+        }
+        (_, SqlType::TimestampTz(_)) => {
+            [TIMESTAMP_NEG_INFINITY, TIMESTAMP_INFINITY].map(Datum::TimestampTz)
+        }
+        _ => [Numeric::NEG_INFINITY, Numeric::NAN].map(Datum::Numeric),
+    };
+    if *cut == Cut::Bottom { least } else { greatest }
+}
 
 pub(super) fn register(d: &mut Definitions<'_>) {
     constructors(d);

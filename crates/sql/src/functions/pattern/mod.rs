@@ -7,6 +7,7 @@
 //! apart in many ways: that ends with the statement's time limit, or after a fixed number of steps.
 
 mod class;
+mod literals;
 mod parts;
 mod places;
 mod quick;
@@ -18,6 +19,7 @@ mod tests;
 use super::Registry;
 use super::arithmetic::{add, wrong_arguments};
 use crate::context::StatementContext;
+pub use literals::like_pattern;
 use parts::Part;
 use quick::Quick;
 use regex::{CaptureLocations, Regex};

@@ -86,3 +86,43 @@ proptest::proptest! {
         }
     }
 }
+
+#[test]
+fn the_literals_of_all_matches_make_a_pattern_of_like() {
+    for (expression, pattern) in [
+        ("^abc", "abc%"),
+        ("^(?:ab.*)$", "ab%"),
+        ("^abc?d+e", "ab%d%e%"),
+        ("ab[0-9]+cd", "%ab%cd%"),
+        ("^ab|cd", "%"),
+        ("(?i)^ab", "%"),
+        ("(?n)^ab", "%ab%"),
+        ("ab(", "%"),
+    ] {
+        assert_eq!(
+            like_pattern(expression, false).replace('\\', ""),
+            pattern,
+            "{expression}"
+        );
+    }
+}
+
+proptest::proptest! {
+    #[test]
+    fn a_text_with_a_match_is_like_that_pattern(
+        expression in r"(\(\?[in]\))?(\^|\$|\||\\1|\(\?=a\)|([abA%.]|\(\^?[ab]{1,2}\)|\(a\|b\)|\[\^a\])([*+?]|\{[0-2]\})?){1,5}",
+        texts in proptest::collection::vec("[abAB%\n]{0,6}", 40),
+        ignore_case: bool,
+    ) {
+        use crate::functions::comparison::{ilike, like};
+        let options = Options { ignore_case, ..Options::default() };
+        if let Ok(compiled) = Pattern::compile(&expression, options) {
+            let pattern = like_pattern(&expression, ignore_case);
+            for text in texts.iter().filter(|it| compiled.is_match(it, &|| Ok(())).expect("an answer")) {
+                let is_like = if ignore_case { ilike } else { like };
+                let answer = is_like(text, &pattern, Some('\\'), &Default::default());
+                proptest::prop_assert!(answer.expect("an answer"), "{text:?} is not like {pattern}");
+            }
+        }
+    }
+}
