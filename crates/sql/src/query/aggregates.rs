@@ -466,6 +466,10 @@ pub(super) fn only_where(filter: &Expr, argument: Expr) -> Expr {
     if super::barrier::is_harmless(&argument) {
         return argument;
     }
+    null_unless(filter, argument)
+}
+
+fn null_unless(filter: &Expr, argument: Expr) -> Expr {
     let branches = vec![(Box::new(filter.clone()), Box::new(argument))];
     Expr::Case(datafusion::logical_expr::Case::new(None, branches, None))
 }
@@ -491,8 +495,12 @@ fn make(
                     "aggregate ORDER BY is not implemented for window functions",
                 ));
             }
-            // The arguments of a window are computed for all rows.
+            // The arguments of a window are computed for all rows. Those that are collected count as memory unless they are NULL.
+            let collects = crate::functions::aggregates::collects(&udaf);
             let guarded = |argument: Expr| match &filter {
+                Some(filter) if collects && !matches!(argument, Expr::Literal(..)) => {
+                    null_unless(filter, argument)
+                }
                 Some(filter) => only_where(filter, argument),
                 None => argument,
             };

@@ -44,9 +44,6 @@ use datafusion::physical_plan::{
 };
 use std::sync::Arc;
 
-/// Of DataFusion's aggregates, those that show the order of their rows and say that they can be reversed.
-const COLLECTING: [&str; 2] = ["array_agg", "string_agg"];
-
 type Step = Arc<dyn ExecutionPlan>;
 type Term = Arc<dyn PhysicalExpr>;
 
@@ -213,7 +210,7 @@ fn forgets_constants(step: &Step, right: &Step) -> bool {
         })
 }
 
-fn windows_of(step: &Step) -> &[Arc<dyn WindowExpr>] {
+pub(super) fn windows_of(step: &Step) -> &[Arc<dyn WindowExpr>] {
     let bounded = step.downcast_ref().map(BoundedWindowAggExec::window_expr);
     let windows = bounded.or_else(|| step.downcast_ref().map(WindowAggExec::window_expr));
     windows.unwrap_or_default()
@@ -231,7 +228,9 @@ fn collects(window: &Arc<dyn WindowExpr>) -> bool {
     let sliding = || (own.downcast_ref()).map(SlidingAggregateWindowExpr::get_aggregate_expr);
     !window.order_by().is_empty()
         && (plain.or_else(sliding)).is_some_and(|it| {
-            COLLECTING.contains(&it.fun().name()) || super::frame_exclusion::only_adds(it.fun())
+            // DataFusion's own show the order of their rows, and say that they can be reversed.
+            crate::functions::aggregates::collects(it.fun())
+                || super::frame_exclusion::only_adds(it.fun())
         })
 }
 

@@ -79,6 +79,11 @@ pub fn is_collected(aggregate: &AggregateUDF) -> bool {
     aggregate.inner().downcast_ref::<Collected>().is_some()
 }
 
+/// The same with those of DataFusion.
+pub fn collects(aggregate: &AggregateUDF) -> bool {
+    is_collected(aggregate) || matches!(aggregate.name(), "array_agg" | "string_agg")
+}
+
 /// Whether a call of this name needs WITHIN GROUP, whose expression becomes its last argument.
 pub fn is_ordered_set(name: &str) -> bool {
     matches!(name, "percentile_cont" | "percentile_disc" | "mode")

@@ -2,6 +2,7 @@
 //! DataFusion counts none.
 
 use super::Plan;
+use super::copies::Copies;
 use super::widths::batch_bytes;
 use crate::query::one_input::{OneInput, Passing};
 use datafusion::common::Result;
@@ -19,12 +20,13 @@ const COPIES: usize = 3;
 
 /// The window step between two that count.
 pub(super) fn counted(window: Plan) -> Result<Plan> {
-    let partitions = Arc::default();
+    let (partitions, copies) = (Arc::default(), Copies::of(&window));
     let counter = |is_entry, input| -> Plan {
         let partitions = Arc::clone(&partitions);
         Arc::new(OneInput::new(
             Counter {
                 is_entry,
+                copies: copies.clone(),
                 partitions,
             },
             input,
@@ -43,6 +45,8 @@ pub(super) fn counted(window: Plan) -> Result<Plan> {
 #[derive(Clone, Debug)]
 struct Counter {
     is_entry: bool,
+    /// As they are before the first row.
+    copies: Vec<Copies>,
     /// The two streams of a partition own its count.
     partitions: Arc<Mutex<BTreeMap<usize, Weak<Mutex<Held>>>>>,
 }
@@ -106,12 +110,17 @@ impl Passing for Counter {
         context: Arc<TaskContext>,
     ) -> Result<SendableRecordBatchStream> {
         let (held, is_entry) = (self.held(partition, &context), self.is_entry);
+        let mut copies = self.copies.clone();
         let batches = input.execute(partition, context)?.map(move |batch| {
             let batch = batch?;
             match is_entry {
-                true => held
-                    .lock()
-                    .enter(batch.num_rows(), COPIES * batch_bytes(&batch))?,
+                true => {
+                    let mut bytes = COPIES * batch_bytes(&batch);
+                    for call in &mut copies {
+                        bytes += call.add(&batch)?;
+                    }
+                    held.lock().enter(batch.num_rows(), bytes)?;
+                }
                 false => held.lock().leave(batch.num_rows()),
             }
             Ok(batch)

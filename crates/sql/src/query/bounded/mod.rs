@@ -7,8 +7,9 @@
 //! - puts [`sort`] in the place of DataFusion's, which measures every row and goes to disk when it is refused memory,
 //! - has hash joins go to disk, too ([`join`]),
 //! - gives aggregates of many groups compact states ([`groups`]), and those that collect rows small batches ([`long_states`]),
-//! - counts the rows that window functions hold ([`held`]).
+//! - counts the rows that window functions hold ([`held`]), and what they collect for each ([`copies`]).
 
+mod copies;
 mod groups;
 mod held;
 mod join;

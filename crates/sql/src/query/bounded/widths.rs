@@ -41,7 +41,7 @@ pub(crate) fn mean_row_bytes(batch: &RecordBatch) -> usize {
     bytes.sum::<usize>() / batch.num_rows().max(1)
 }
 
-fn add_values(array: &dyn Array, bytes: &mut [usize]) {
+pub(super) fn add_values(array: &dyn Array, bytes: &mut [usize]) {
     fn add(bytes: &mut [usize], lengths: impl Iterator<Item = usize>) {
         for (bytes, length) in bytes.iter_mut().zip(lengths) {
             *bytes += length;
