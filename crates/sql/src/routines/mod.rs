@@ -12,7 +12,8 @@
 //!   statements takes a snapshot of its own.
 //! - Other routines get a read-only view of the calling statement's snapshot. So does a volatile one in a place where nothing is
 //!   lent, such as the check of a new constraint: no call ever waits for the transaction.
-//! - A STABLE routine may call a VOLATILE one that writes. That fails in the view, and the call then begins again in the transaction.
+//! - A VOLATILE routine that is called from a view borrows the transaction from the statement for which the first view was made. That
+//!   statement waits for its own call, so its loan lasts. The view does not see what is written then, as in PostgreSQL.
 //!
 //! Two kinds of calls need no queue while rows are read, and so can choose an index or stand in any condition ([`Evaluation`]).
 //! Others are first tried without it (`trial`). The row executor begins again after each that needs it (`replay`).

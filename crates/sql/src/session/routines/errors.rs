@@ -16,10 +16,22 @@ impl Frame<'_> {
     /// Runs a block whose changes are undone if it fails. Variables keep their values.
     pub async fn with_handlers(&mut self, block: &Guard) -> Result<Returned> {
         self.session.set_savepoint(SAVEPOINT)?;
+        // A view has no writes, but the routines that it calls may have.
+        let lender = self.session.routines.lender.clone();
+        let behind_view = lender
+            .as_ref()
+            .map(|it| (&it.lent, it.lent.lock().savepoint()));
         let may_commit = std::mem::take(&mut self.may_commit);
         let loops = self.loops.len();
         let outcome = self.run(block.body.clone()).await;
         self.may_commit = may_commit;
+        if let Some((txn, savepoint)) = behind_view {
+            let mut txn = txn.lock();
+            if outcome.is_err() {
+                txn.rollback_to(savepoint)?;
+            }
+            txn.release_savepoint(savepoint)?;
+        }
         if outcome.is_err() {
             self.loops.truncate(loops);
             self.session.rollback_to_savepoint(SAVEPOINT)?;

@@ -34,7 +34,7 @@ use crate::catalog::descriptor::ObjectId;
 use crate::catalog::editions::Edition;
 use crate::catalog::routines::Routine;
 use crate::response::{Response, RowsTag};
-use crate::routines::{Callee, Variables};
+use crate::routines::{CallQueue, Callee, Variables};
 use crate::waiting::settled;
 use frame::{Compiled, Frame, Place};
 use rustc_hash::FxHashMap;
@@ -53,6 +53,8 @@ pub(super) struct Routines {
     may_commit: bool,
     /// A procedure has committed since the client's statement began, which therefore is never tried again.
     pub has_committed: bool,
+    /// While the innermost one runs in a view: the queue of the statement that has the transaction, if that is lent and may write.
+    lender: Option<Arc<CallQueue>>,
     pub events: events::Events,
     /// By routine and trigger. Those of triggers are dropped with their edition of the catalog; others pass their plans on.
     compiled: FxHashMap<(ObjectId, ObjectId), Vec<Arc<Compiled>>>,

@@ -5,7 +5,7 @@ use crate::context::StatementContext;
 use crate::dml::DmlResult;
 use crate::explain::profile::Profile;
 use crate::response::{RowSet, RowSource};
-use crate::routines::{CallQueue, Callee, Defined, Firing, Request};
+use crate::routines::{CallQueue, Defined, Request};
 use crate::session::Session;
 use crate::session::prepared::{Plan, Prepared};
 use crate::spool::Spool;
@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering;
 use txn::kv::ReadScope;
 use txn::{Suspended, Transaction};
 use types::routine::Volatility;
-use types::{Datum, Error, Result, SqlState};
+use types::{Datum, Error, Result};
 
 /// A session whose transaction a statement has taken.
 pub(in crate::session) struct Serving<'s> {
@@ -34,11 +34,19 @@ pub(in crate::session) struct Server<'s> {
     is_scoped: bool,
 }
 
-/// The session with the transaction that its statement has lent.
+/// The session with the transaction that a statement has lent.
 struct Borrowed<'s> {
     session: &'s mut Session,
     queue: &'s CallQueue,
     statement: Option<Suspended>,
+    /// The session's [lender](super::Routines::lender) before and after.
+    lender: Option<Arc<CallQueue>>,
+}
+
+/// The session while a routine runs in a view, with its [lender](super::Routines::lender) before and after.
+struct Viewing<'s> {
+    session: &'s mut Session,
+    outer: Option<Arc<CallQueue>>,
 }
 
 impl Session {
@@ -79,7 +87,7 @@ impl Session {
         let mut serving = self.serving(&mut ctx)?;
         let txn = &mut serving.txn;
         let rows = serving.server.run(async {
-            compute_constants(prepared, params, &ctx).await;
+            compute_constants(prepared, params, &ctx, txn).await;
             if let Some(direct) = direct.as_ref().filter(|direct| direct.locks_rows()) {
                 return Ok(RowSource::Ready(
                     direct
@@ -123,7 +131,7 @@ impl Session {
         let mut serving = self.serving(&mut ctx)?;
         let txn = &mut serving.txn;
         let result = serving.server.run(async {
-            compute_constants(prepared, params, &ctx).await;
+            compute_constants(prepared, params, &ctx, txn).await;
             match &prepared.plan {
                 Plan::Change(plan) => plan.execute(txn, &ctx, &instance.runtime, params).await,
                 Plan::With(plan) => {
@@ -169,11 +177,17 @@ impl Session {
     }
 }
 
-async fn compute_constants(prepared: &Prepared, params: &[Datum], ctx: &StatementContext) {
+async fn compute_constants(
+    prepared: &Prepared,
+    params: &[Datum],
+    ctx: &StatementContext,
+    txn: &mut Transaction,
+) {
     let calls = &prepared.calls.constants;
     if let Some(queue) = ctx.queue.as_ref().filter(|_| !calls.is_empty()) {
         let calls = || calls.iter().map(|(_, call)| call.clone()).collect();
         queue.constant_calls.get_or_init(calls);
+        let _loan = ctx.lend(txn);
         ctx.compute_constants(params).await;
     }
 }
@@ -214,54 +228,45 @@ impl Server<'_> {
             let lent = self.queue.lent.lock();
             (!lent.has_ended(), lent.may_write())
         };
-        if is_volatile && is_lent {
-            return self.in_transaction(callee, arguments, firing).await;
+        let lender = match self.session.routines.lender.clone() {
+            Some(outer) if !callee.only_reads => Some(outer),
+            _ => is_lent.then(|| Arc::clone(&self.queue)),
+        };
+        if let Some(lender) = lender.filter(|_| is_volatile) {
+            let borrowed = Borrowed::new(self.session, &lender)?;
+            return Frame::call(&mut *borrowed.session, callee, arguments, firing, false).await;
         }
-        let may_begin_again =
-            callee.routine.volatility == Volatility::Stable && is_lent && may_write;
-        let again = may_begin_again.then(|| (Arc::clone(&callee), arguments.clone()));
-        let (view, txn) = (&request.view, &mut self.session.active_mut()?.txn);
+        let view = &request.view;
         let at = match is_volatile && self.is_scoped {
             true => view.shards.read_timestamp(ReadScope::All).await?,
             false => view.at,
         };
+        let outer = self.session.routines.lender.clone();
+        if is_lent && may_write {
+            self.session.routines.lender = Some(Arc::clone(&self.queue));
+        }
+        let viewing = Viewing {
+            session: self.session,
+            outer,
+        };
+        let txn = &mut viewing.session.active_mut()?.txn;
         // If this is dropped, the view goes the way of the stand-in.
         let stand_in = std::mem::replace(
             txn,
             txn.view(at, view.overlay.clone(), view.reads.is_some()),
         );
-        let answer = Frame::call(self.session, callee, arguments, firing, false).await;
-        let mut used = std::mem::replace(&mut self.session.active_mut()?.txn, stand_in);
+        let answer = Frame::call(&mut *viewing.session, callee, arguments, firing, false).await;
+        let mut used = std::mem::replace(&mut viewing.session.active_mut()?.txn, stand_in);
         if let Some(reads) = &view.reads {
             reads.lock().extend(used.take_reads());
         }
-        match (answer, again) {
-            (Err(error), Some((callee, arguments)))
-                if error.state == SqlState::READ_ONLY_SQL_TRANSACTION =>
-            {
-                Box::pin(self.in_transaction(callee, arguments, None)).await
-            }
-            (answer, _) => answer,
-        }
+        answer
     }
+}
 
-    /// Runs a routine in the transaction that the statement has lent.
-    async fn in_transaction(
-        &mut self,
-        callee: Arc<Callee>,
-        arguments: Vec<Datum>,
-        firing: Option<Firing>,
-    ) -> Result<Datum> {
-        let txn = &mut self.session.active_mut()?.txn;
-        self.queue.exchange(txn);
-        let statement = Some(txn.suspend_statement());
-        let borrowed = Borrowed {
-            session: self.session,
-            queue: &self.queue,
-            statement,
-        };
-        borrowed.note_what_stays();
-        Frame::call(&mut *borrowed.session, callee, arguments, firing, false).await
+impl Drop for Viewing<'_> {
+    fn drop(&mut self) {
+        self.session.routines.lender = self.outer.take();
     }
 }
 
@@ -273,7 +278,20 @@ impl Drop for Serving<'_> {
     }
 }
 
-impl Borrowed<'_> {
+impl<'s> Borrowed<'s> {
+    fn new(session: &'s mut Session, queue: &'s CallQueue) -> Result<Self> {
+        let txn = &mut session.active_mut()?.txn;
+        queue.exchange(txn);
+        let borrowed = Borrowed {
+            statement: Some(txn.suspend_statement()),
+            lender: session.routines.lender.take(),
+            session,
+            queue,
+        };
+        borrowed.note_what_stays();
+        Ok(borrowed)
+    }
+
     /// See [`CallQueue::is_beyond_undo`].
     fn note_what_stays(&self) {
         let active = self.session.active.as_ref();
@@ -302,6 +320,7 @@ impl Drop for Borrowed<'_> {
     fn drop(&mut self) {
         self.note_what_stays();
         self.note_definitions();
+        self.session.routines.lender = self.lender.take();
         if let (Some(active), Some(statement)) = (&mut self.session.active, self.statement.take()) {
             active.txn.resume_statement(statement);
             self.queue.exchange(&mut active.txn);
