@@ -14,7 +14,6 @@ use super::tables::Tables;
 use crate::context::StatementContext;
 use crate::direct::scalar::is_large;
 use crate::explain::profile::Part;
-use crate::query::catalog_cache::CatalogSource;
 use crate::query::{AnalyzedQuery, Runtime, virtual_table};
 use crate::response::RowSource;
 use crate::routines::replay::{self, Wanted};
@@ -56,6 +55,8 @@ const SURE_REPLAYS: usize = 32;
 const MAX_REPLAYED_WORK: f64 = 100_000.0;
 /// How often a plan's statistics are looked at.
 const CHECK_MICROS: i64 = 1_000_000;
+/// They are also looked at when executions grow beyond so many times their estimate, as in a routine that fills its table.
+const OUTGROWN_BY: f64 = 4.0;
 /// After two executions in a row that were given up, only one in so many is tried.
 const RETRY_EVERY: u32 = 16;
 
@@ -212,10 +213,8 @@ impl<'a> Request<'a> {
             && (!plan.calls_routines || is_lent())
     }
 
-    fn allows_locks(&self, of: &RowPlans, catalogs: &[CatalogSource]) -> bool {
-        self.allows_effects(of)
-            && !self.query.is_read_in_part
-            && catalogs.iter().all(|it| !it.is_outdated)
+    fn allows_locks(&self, of: &RowPlans) -> bool {
+        self.allows_effects(of) && !self.query.is_read_in_part
     }
 
     /// For EXPLAIN: it is planned, and does not run.
@@ -351,15 +350,16 @@ impl RowPlans {
                 },
             };
             // DataFusion computes apart from the session, which then hears a cancel request at once. But it follows no index,
-            // and plans long for the rows that it takes from a constant.
+            // and plans long for the rows that it takes from a constant, and again for each round or outer row.
             let has_rows = !self.tables().stored.is_empty() || self.tables().has_sets;
             let may_stage = request.allows_stages(&kept.plan, self);
-            if kept.plan.growing.iter().any(|it| it.grows(params))
+            let plans_often = self.repeats || self.tables().has_recursion;
+            if !plans_often && kept.plan.growing.iter().any(|it| it.grows(params))
                 || !has_rows && kept.has_large_value(params)
             {
                 return Ok(Verdict::Refused("large values"));
             } else if kept.plan.acts && !may_stage
-                || kept.plan.takes_locks && !request.allows_locks(self, &catalogs)
+                || kept.plan.takes_locks && !request.allows_locks(self)
             {
                 return Ok(Verdict::Refused("effects"));
             } else if !kept.is_cheaper(ctx) {
@@ -375,7 +375,13 @@ impl RowPlans {
             if attempt == exceeded && !kept.plan.has_effects() {
                 break;
             }
-            match kept.run(&given, &mut reads, limits, may_stage).await {
+            // Once it has had effects, it could not begin again for that.
+            let outdated = catalogs.iter().position(|it| it.is_outdated);
+            let flow = match outdated.filter(|_| kept.plan.has_effects()) {
+                Some(number) => Err(Stop::Outdated(number)),
+                None => kept.run(&given, &mut reads, limits, may_stage).await,
+            };
+            match flow {
                 Ok(answer) => {
                     if self.misses.load(Relaxed) > 0 {
                         self.misses.store(0, Relaxed);
@@ -389,6 +395,7 @@ impl RowPlans {
                     let table = &self.tables().catalogs[number];
                     let current = virtual_table::current(table, ctx, runtime.columns());
                     catalogs[number] = Box::pin(current).await?;
+                    known = Some(kept).filter(|it| it.plan.has_effects());
                 }
                 // The direct executor may have a way.
                 Err(_) if kept.plan.has_effects() => return Ok(Verdict::Refused("effects")),
@@ -658,6 +665,9 @@ impl Kept {
                     if !(expected * 0.75..=expected / 0.75 + 20.0).contains(&answer.work) =>
                 {
                     self.expected.store(answer.work as u32, Relaxed);
+                    if answer.work > expected.max(OUTGROWN_BY * self.plan.work) {
+                        self.checked_micros.store(0, Relaxed);
+                    }
                     return Ok(answer);
                 }
                 done => return done,

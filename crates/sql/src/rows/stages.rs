@@ -27,6 +27,7 @@ use super::plan::{Node, Operator, Output, Source, Step};
 use super::value::{Slot, Subquery, Test, Value, reads_any};
 use crate::catalog::routines::Language;
 use crate::direct::Scalar;
+use crate::direct::access::List;
 use crate::explain::Measured;
 use crate::functions::{ScalarFunction, Volatility};
 use crate::routines::Evaluation;
@@ -183,7 +184,14 @@ impl Search {
 
     fn operator(&mut self, node: &Node, is_once: bool) -> Option<Calls> {
         match &node.operator {
-            Operator::Nearest(_) | Operator::Catalog { .. } => None,
+            Operator::Nearest(_) => None,
+            Operator::Catalog { probe, .. } => {
+                let calls = probe.iter().any(|(_, list)| match list {
+                    List::Values(values) => values.iter().any(needs_stage),
+                    List::Array(array) => needs_stage(array),
+                });
+                (!calls).then_some(Calls::Never)
+            }
             Operator::Scan(scan) => self.plain_values(scan.bounds.iter().map(|it| &**it)),
             Operator::Source(source) => self.source(source),
             Operator::Step(step, input) => self.step(step, input, is_once),

@@ -2,10 +2,11 @@
 
 use super::function::InOrder;
 use super::{
-    all_columns_needed, has_call, has_effects, has_waiting_call, runs_before, settings,
-    site_of_call,
+    all_columns_needed, has_call, has_effects, has_kept_call, has_waiting_call, runs_before,
+    settings, site_of_call,
 };
 use crate::functions::ScalarFunction;
+use crate::query::nested::contains_subquery;
 use crate::query::nested_function::ListOf;
 use crate::query::subquery_calls::{self, Subqueries, SubqueryCall};
 use crate::walk::{Walk, WalkPlan};
@@ -37,7 +38,10 @@ pub(super) fn place(plan: LogicalPlan) -> DfResult<LogicalPlan> {
             }
             Ok(Transformed::no(node))
         }
-        LogicalPlan::Sort(sort) => after_sort(sort, &mut names),
+        LogicalPlan::Sort(sort) => match locks_after_sort(&sort, &mut names)? {
+            Some(plan) => Ok(Transformed::yes(plan)),
+            None => after_sort(sort, &mut names),
+        },
         LogicalPlan::SubqueryAlias(mut alias)
             if !limited.contains(&alias.alias) && has_effects(&alias.input) =>
         {
@@ -275,6 +279,53 @@ fn place_values(values: Values, names: &mut usize) -> DfResult<LogicalPlan> {
     let named = parts.into_iter().zip(values.schema.iter());
     let named = named.map(|(part, (table, own))| part.alias_qualified(table.cloned(), own.name()));
     Projection::try_new(named.collect(), Arc::new(input)).map(LogicalPlan::Projection)
+}
+
+/// Conditions with advisory locks are tested on sorted rows, so that a LIMIT ends them. PostgreSQL does so where an index has the order,
+/// and job queues rely on that.
+fn locks_after_sort(sort: &Sort, names: &mut usize) -> DfResult<Option<LogicalPlan>> {
+    let LogicalPlan::Projection(projection) = sort.input.as_ref() else {
+        return Ok(None);
+    };
+    let LogicalPlan::Filter(filter) = projection.input.as_ref() else {
+        return Ok(None);
+    };
+    let (locks, others): (Vec<Expr>, Vec<Expr>) = split_conjunction_owned(filter.predicate.clone())
+        .into_iter()
+        .partition(|it| has_call(it, ScalarFunction::is_advisory));
+    // What may have effects is to be computed only for rows that are locked.
+    let mut beside_locks = projection.expr.iter().chain(&others);
+    let stays = |it: &Expr| has_waiting_call(it) || has_kept_call(it);
+    let Some(locks) =
+        conjunction(locks).filter(|it| !contains_subquery(it) && !beside_locks.any(stays))
+    else {
+        return Ok(None);
+    };
+    *names += 1;
+    let mut items = projection.expr.clone();
+    let locks = locks.transform_up(|part| match part {
+        Expr::Column(_) => {
+            let name = format!("unsorted#{names}.{}", items.len());
+            items.push(part.alias(&name));
+            Ok(Transformed::yes(Expr::Column(Column::new_unqualified(
+                name,
+            ))))
+        }
+        other => Ok(Transformed::no(other)),
+    });
+    let locks = locks.data()?;
+    let mut rows = Arc::clone(&filter.input);
+    if let Some(others) = conjunction(others) {
+        rows = Arc::new(LogicalPlan::Filter(Filter::try_new(others, rows)?));
+    }
+    let sorted = LogicalPlan::Sort(Sort {
+        input: Arc::new(LogicalPlan::Projection(Projection::try_new(items, rows)?)),
+        ..sort.clone()
+    });
+    let locked = LogicalPlan::Filter(Filter::try_new(locks, Arc::new(sorted))?);
+    let shown = projection.schema.columns().into_iter().map(Expr::Column);
+    let shown = Projection::try_new(shown.collect(), Arc::new(locked))?;
+    Ok(Some(LogicalPlan::Projection(shown)))
 }
 
 /// A select list with such calls is computed on sorted rows, unless they are sorted by it. The calls take

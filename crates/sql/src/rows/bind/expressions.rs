@@ -198,6 +198,10 @@ impl Planner<'_> {
                         let arguments = call.args.iter().map(|it| self.compile(it, scope, parts));
                         let arguments = arguments.collect::<Planned<_>>()?;
                         let draw = self.draw(function, arguments, type_of(expr, scope)?);
+                        let is_once = scope.1.is_empty() && self.made.scopes.is_empty();
+                        if function.is_advisory() && !is_once {
+                            self.made.unlimited_locks.push(draw.slot);
+                        }
                         let value = Scalar::Column(draw.slot);
                         parts.subqueries.push(draw);
                         return Ok(Some(value));
@@ -258,8 +262,6 @@ impl Planner<'_> {
         if function.callee.is_some() {
             self.made.calls_routines = true;
             self.made.locking.push(slot);
-        } else if function.is_advisory() {
-            self.made.unlimited_locks.push(slot);
         }
         let call = Scalar::Call {
             function: Arc::clone(function),

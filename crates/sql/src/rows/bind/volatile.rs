@@ -10,7 +10,7 @@
 //!
 //! Other places are refused. A subquery that locks rows for each outer row ([`locking_calls`]) is a draw too.
 //!
-//! So is an advisory lock, if it lies under a LIMIT, as in job queues. It is taken between attempts (decision 91).
+//! So is an advisory lock, if it lies under a LIMIT or in a query without FROM, as in job queues. It is taken between attempts (decision 91).
 //!
 //! Calls of volatile routines and sequences are no draws. They stay in their expressions, for [`crate::rows::stages`].
 
