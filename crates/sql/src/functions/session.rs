@@ -10,10 +10,11 @@ use crate::catalog::temporary::own_schema;
 use crate::context::StatementContext;
 use crate::waiting::Call;
 use types::datetime_fn::timestamptz_plus_interval;
-use types::{Datum, Error, Result, SqlState};
+use types::{Array, Datum, Error, Result, SqlState, SqlType};
 
 pub(super) fn register(registry: &mut Registry) {
     sequences(registry);
+    sequence_parameters(registry);
     settings(registry);
     identities(registry);
 }
@@ -174,6 +175,28 @@ fn sequences(registry: &mut Registry) {
             })
         })
     });
+}
+
+fn sequence_parameters(registry: &mut Registry) {
+    let mut d = Definitions::new(registry, Volatility::Stable);
+    macro_rules! columns {
+        ($($column:literal $sql_type:literal $kind:ident |$it:ident| $value:expr;)*) => {$(
+            d.strict(concat!("set pg_sequence_parameters ", $column, "(oid) ", $sql_type, "[]"), |context, args| {
+                let oid = sequence(context, args, Privileges::USAGE | Privileges::SELECT | Privileges::UPDATE)?;
+                let values = context.catalog.sequence(oid).map(|$it| Datum::$kind($value));
+                Ok(Datum::Array(Array::from_elements(SqlType::$kind, Vec::from_iter(values)).into()))
+            });
+        )*};
+    }
+    columns! {
+        "start_value" "int8" Int8 |it| it.start;
+        "minimum_value" "int8" Int8 |it| it.min;
+        "maximum_value" "int8" Int8 |it| it.max;
+        "increment" "int8" Int8 |it| it.increment;
+        "cycle_option" "bool" Bool |it| it.cycle;
+        "cache_size" "int8" Int8 |it| it.cache;
+        "data_type" "oid" Oid |it| it.sql_type.oid();
+    }
 }
 
 fn set_sequence(

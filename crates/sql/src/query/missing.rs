@@ -40,7 +40,7 @@ pub(crate) fn function(name: &str) -> Option<Error> {
         ));
     }
     let has = |names: &str| names.split_whitespace().any(|known| known == name);
-    let others = [("this function of PostgreSQL's", OTHER_FUNCTIONS)];
+    let others = [("this function of PostgreSQL", OTHER_FUNCTIONS)];
     let mut all = FUNCTIONS.iter().chain(&others);
     let (feature, _) = all.find(|(_, names)| has(names))?;
     Some(Error::unsupported(format!("{feature} ({name})")))

@@ -23,7 +23,11 @@ const MAX_SERIES: usize = 20_000_000;
 const CANCEL_CHECK_ELEMENTS: usize = 4096;
 
 /// They are made as sets are, but give one record in PostgreSQL, and so may stand in any expression.
-pub(super) const WITH_ONE_ROW: [&str; 2] = ["pg_identify_object", "pg_input_error_info"];
+pub(super) const WITH_ONE_ROW: [&str; 3] = [
+    "pg_identify_object",
+    "pg_input_error_info",
+    "pg_sequence_parameters",
+];
 
 /// Whether a call of this name yields a set.
 pub(crate) fn is_set_returning(name: &str) -> bool {
@@ -79,6 +83,15 @@ pub(super) fn columns_of(name: &str) -> &'static [&'static str] {
         "pg_partition_tree" => &["relid", "parentrelid", "isleaf", "level"],
         "aclexplode" => &["grantor", "grantee", "privilege_type", "is_grantable"],
         "pg_input_error_info" => &["message", "detail", "hint", "sql_error_code"],
+        "pg_sequence_parameters" => &[
+            "start_value",
+            "minimum_value",
+            "maximum_value",
+            "increment",
+            "cycle_option",
+            "cache_size",
+            "data_type",
+        ],
         "pg_identify_object" => &["type", "schema", "name", "identity"],
         _ => &[],
     }

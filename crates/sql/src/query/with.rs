@@ -315,6 +315,13 @@ fn refuse_volatile_rounds(plan: &LogicalPlan) -> Result<()> {
 
 /// Whether a subquery of an expression names `table`.
 fn in_subquery(body: &ast::SetExpr, table: &str) -> bool {
+    // `WITH r AS (TABLE r)` hides the name from what follows it.
+    if let ast::SetExpr::Query(query) = body
+        && let Some(inner) = query.with.as_ref().map(|it| &it.cte_tables)
+        && let Some(last) = inner.iter().position(|it| fold(&it.alias.name) == table)
+    {
+        return (inner[..=last].iter()).any(|it| in_subquery(&it.query.body, table));
+    }
     let found = syntax::walk::expressions(body, |expr| {
         let named = match expr {
             ast::Expr::Subquery(query)

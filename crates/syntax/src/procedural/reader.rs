@@ -246,8 +246,18 @@ impl<'t> Reader<'t> {
 
     /// The text up to a semicolon, a closing bracket or one of `ends`, outside of brackets, CASE and BEGIN ATOMIC.
     pub fn text_until(&mut self, ends: &[&str]) -> Result<&'t str> {
+        self.text_within(&mut 0, ends, false)
+    }
+
+    /// The same from within so many `brackets`, and on return those that are open. `finds_into`: it ends at INTO also within them.
+    pub fn text_within(
+        &mut self,
+        brackets: &mut u32,
+        ends: &[&str],
+        finds_into: bool,
+    ) -> Result<&'t str> {
         let first = self.peek();
-        let (mut brackets, mut cases, mut is_label) = (0, 0, false);
+        let (mut cases, mut is_label) = (0, false);
         // The actions of a rule and the body of a routine have semicolons of their own.
         let kind = if self.is(1, K::Or) { 3 } else { 1 };
         let is_definition = self.at(K::Create)
@@ -259,14 +269,15 @@ impl<'t> Reader<'t> {
             let is_end = |end: &&str| self.token_text(token).eq_ignore_ascii_case(end);
             match token.kind {
                 TokenKind::Broken => return Err(self.unexpected()),
-                TokenKind::Symbol(Symbol::Semicolon) if is_definition && brackets + cases > 0 => {}
+                TokenKind::Symbol(Symbol::Semicolon) if is_definition && *brackets + cases > 0 => {}
                 TokenKind::End | TokenKind::Symbol(Symbol::Semicolon) => break,
-                TokenKind::Symbol(Symbol::LeftParen | Symbol::LeftBracket) => brackets += 1,
-                TokenKind::Symbol(Symbol::RightParen | Symbol::RightBracket) if brackets == 0 => {
+                TokenKind::Symbol(Symbol::LeftParen | Symbol::LeftBracket) => *brackets += 1,
+                TokenKind::Symbol(Symbol::RightParen | Symbol::RightBracket) if *brackets == 0 => {
                     break;
                 }
-                TokenKind::Symbol(Symbol::RightParen | Symbol::RightBracket) => brackets -= 1,
-                _ if brackets > 0 || is_label => {}
+                TokenKind::Symbol(Symbol::RightParen | Symbol::RightBracket) => *brackets -= 1,
+                TokenKind::Keyword(K::Into) if finds_into && !is_label && !is_definition => break,
+                _ if *brackets > 0 || is_label => {}
                 TokenKind::Keyword(K::Case) => cases += 1,
                 TokenKind::Keyword(K::Begin) if is_definition && self.is(1, K::Atomic) => {
                     cases += 1

@@ -134,9 +134,10 @@ impl Reader<'_> {
 
     /// A statement of SQL, with INTO anywhere in it.
     fn sql_step(&mut self) -> Result<Action> {
-        let before = self.text_until(&["into"])?;
+        let mut brackets = 0;
+        let before = self.text_within(&mut brackets, &[], true)?;
         let into = self.destination()?;
-        let text = format!("{before} {}", self.text_until(&[])?);
+        let text = format!("{before} {}", self.text_within(&mut brackets, &[], false)?);
         let id = self.fragment(text.trim_end(), false)?;
         if let Some(into) = &into {
             self.program.fragments[id]

@@ -5,6 +5,7 @@
 
 use crate::catalog::descriptor::{Descriptor, Index, ObjectId, Table};
 use crate::ddl::DdlContext;
+use crate::ddl::constraints::columns_used;
 use crate::dml::triggers::PreparedTrigger;
 use crate::query::Planner;
 use crate::routines::PlannedCalls;
@@ -34,10 +35,29 @@ pub(in crate::ddl) fn bind(d: &DdlContext<'_>, descriptor: &mut Descriptor) -> R
         known.extend(query_of(&mut source).map(std::mem::take));
         known.extend(expressions(&mut source).into_iter().map(std::mem::take));
     }
+    if let Descriptor::Table(table) = &*descriptor {
+        known.retain(|text| !reads_retyped_column(d, table, text));
+    }
     let is_new = |text: &String| (has_lesser || text.contains('(')) && !known.contains(text);
     each_text(d, descriptor, &is_new, &mut |_, calls| {
         calls.must_be_bound()
     })
+}
+
+/// Such a text may have come to mean a user's operator.
+fn reads_retyped_column(d: &DdlContext<'_>, table: &Table, text: &str) -> bool {
+    let Some(old) = d.catalog.table(table.oid) else {
+        return false;
+    };
+    let is_retyped = |at: usize| {
+        let both = old.columns.get(at).zip(table.columns.get(at));
+        both.is_some_and(|(old, new)| {
+            old.name == new.name && !old.sql_type.same_base(&new.sql_type)
+        })
+    };
+    (0..old.columns.len()).any(is_retyped)
+        && syntax::expression(text)
+            .is_ok_and(|it| columns_used(table, &it).into_iter().any(is_retyped))
 }
 
 /// The same for a default that a statement gives. It is new even if the table has such a text.

@@ -6,7 +6,7 @@ use crate::functions::define::invalid;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use types::Result;
-use types::packed::tsquery::TsQuery;
+use types::packed::tsquery::{Joint, Term, TsQuery};
 
 struct Options {
     min_words: usize,
@@ -23,6 +23,8 @@ struct Word {
     bytes: Range<usize>,
     /// The first term of the query that it matches.
     term: Option<usize>,
+    /// The same, unless that term is wanted only in phrases, and it stands in none. Excerpts are chosen by these.
+    hit: Option<usize>,
     /// An excerpt had better not begin or end with it.
     is_weak: bool,
 }
@@ -39,28 +41,37 @@ pub(super) fn headline(
     let mut terms = Vec::new();
     for node in query.nodes() {
         if let TsQuery::Term(term) = node {
-            terms.push((term.lexeme.clone(), term.prefix));
+            terms.push(term);
         }
     }
     let mut all = Vec::with_capacity(places.len());
+    let mut lexemes = Vec::with_capacity(places.len());
     for bytes in places {
         types::long_work::check(all.len())?;
         let word = &text[bytes.clone()];
         let lexeme = words::lexemes(config, word)?.into_iter().flatten().next();
-        let term = lexeme.and_then(|own| {
-            terms.iter().position(|(wanted, prefix)| {
-                own == *wanted || *prefix && own.starts_with(wanted.as_str())
-            })
-        });
+        let term = terms.iter().position(|it| is_match(it, &lexeme));
+        lexemes.push(lexeme);
         let is_weak = term.is_none()
             && (word.len() <= options.short_word || !word.contains(char::is_alphabetic));
         all.push(Word {
             bytes,
             term,
+            hit: None,
             is_weak,
         });
     }
-    let has_hits = all.iter().any(|it| it.term.is_some());
+    for at in stretches(query, &lexemes)?
+        .into_iter()
+        .flat_map(|(first, last)| first..=last)
+    {
+        all[at].hit = all[at].term;
+    }
+    // Phrases that this does not find, such as those with NOT, leave the choice to their words.
+    if all.iter().all(|it| it.hit.is_none()) {
+        all.iter_mut().for_each(|it| it.hit = it.term);
+    }
+    let has_hits = all.iter().any(|it| it.hit.is_some());
     let is_in_fragments = options.max_fragments > 0 && has_hits && !options.highlight_all;
     let excerpts = match (options.highlight_all, is_in_fragments) {
         (true, _) => Vec::from_iter(Some(0..all.len())),
@@ -112,13 +123,47 @@ pub(super) fn headline(
     Ok(shown.join(&options.delimiter))
 }
 
+fn is_match(term: &Term, lexeme: &Option<String>) -> bool {
+    (lexeme.as_ref())
+        .is_some_and(|it| *it == term.lexeme || term.prefix && it.starts_with(&term.lexeme))
+}
+
+/// The first and the last word of each place at which a term or a phrase of the query stands.
+fn stretches(query: &TsQuery, lexemes: &[Option<String>]) -> Result<BTreeSet<(usize, usize)>> {
+    // Each node comes after its operands, the left one first.
+    let mut found: Vec<BTreeSet<(usize, usize)>> = Vec::new();
+    for (done, node) in query.nodes().into_iter().rev().enumerate() {
+        types::long_work::check(done)?;
+        let mut operand = || found.pop().unwrap_or_default();
+        let own = match node {
+            TsQuery::Term(term) => {
+                let places = (0..lexemes.len()).filter(|at| is_match(term, &lexemes[*at]));
+                places.map(|at| (at, at)).collect()
+            }
+            TsQuery::Pair(_, Joint::Phrase(distance), _) => {
+                let (right, left) = (operand(), operand());
+                let joined = left.into_iter().flat_map(|(first, last)| {
+                    let next = last + usize::from(*distance);
+                    let following = right.range((next, 0)..(next + 1, 0));
+                    following.map(move |(_, end)| (first, *end))
+                });
+                joined.collect()
+            }
+            TsQuery::Pair(..) => &operand() | &operand(),
+            TsQuery::Not(_) | TsQuery::Empty => operand(),
+        };
+        found.push(own);
+    }
+    Ok(found.pop().unwrap_or_default())
+}
+
 /// The first stretch with most terms of the query, filled up with what follows it, or else with what precedes it.
 fn excerpt(words: &[Word], options: &Options) -> Range<usize> {
     let (mut best, mut most) = (0..0, 0);
-    for start in (0..words.len()).filter(|at| words[*at].term.is_some()) {
+    for start in (0..words.len()).filter(|at| words[*at].hit.is_some()) {
         let mut seen = BTreeSet::new();
         for (at, word) in words.iter().enumerate().skip(start).take(options.max_words) {
-            seen.extend(word.term);
+            seen.extend(word.hit);
             if seen.len() > most {
                 (best, most) = (start..at + 1, seen.len());
             }
@@ -141,7 +186,7 @@ fn excerpt(words: &[Word], options: &Options) -> Range<usize> {
 /// The stretches with most words of the query, each in the middle of its surroundings, in the document's order.
 fn fragments(words: &[Word], options: &Options) -> Vec<Range<usize>> {
     let mut groups: Vec<(usize, Range<usize>)> = Vec::new();
-    for at in (0..words.len()).filter(|at| words[*at].term.is_some()) {
+    for at in (0..words.len()).filter(|at| words[*at].hit.is_some()) {
         match groups.last_mut() {
             Some((hits, group)) if at - group.start < options.max_words => {
                 (*hits, group.end) = (*hits + 1, at + 1)
