@@ -51,6 +51,7 @@ use crate::catalog::store::span_of;
 use crate::context::{ReadView, StatementContext};
 use crate::monitor::Use;
 use crate::query::Runtime;
+use crate::statistics::Changes;
 use crate::table_codec::Access;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -79,6 +80,7 @@ pub struct Writer<'a> {
     pub(super) refused: KeySet,
     /// Policies for the rows that the statement itself writes.
     pub(super) guard: Option<(&'a Guard, &'a Runtime)>,
+    changes: Changes,
     /// What is due, oldest first: `in_turn`, `earlier`, `pending`. See `settling`.
     pending: VecDeque<Pending>,
     earlier: Backlog<Pending>,
@@ -175,6 +177,7 @@ impl<'a> Writer<'a> {
             load_keys: LoadKeys::RowIds,
             failed_row: None,
             returns_rows: false,
+            changes: Changes::new(ctx),
         }
     }
 
@@ -183,9 +186,10 @@ impl<'a> Writer<'a> {
         *self.xid.get_or_init(|| self.ctx.xmin_of(self.txn.id()))
     }
 
-    fn note_rows(&self, prepared: &Prepared, what: fn(u16) -> Use, rows: usize) {
+    fn note_rows(&mut self, prepared: &Prepared, what: fn(u16) -> Use, rows: usize) {
         let table = &prepared.table;
         (self.ctx).note_use(table, what(table.next_index_id), rows as u64);
+        self.changes.add(table, rows as u64);
     }
 
     async fn lock_and_get(&mut self, key: &[u8], mode: LockMode) -> Result<LockedRow> {

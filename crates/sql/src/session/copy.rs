@@ -81,7 +81,6 @@ impl Session {
             Box::pin(self.write_data(&mut copy, Some(piece))).await?;
         }
         Box::pin(self.write_rest(&mut copy)).await?;
-        self.instance.note_changes(&copy.table, copy.rows);
         Ok(copy.rows)
     }
 
@@ -248,7 +247,6 @@ impl Session {
             if written.is_err() {
                 self.fail();
             }
-            self.instance.note_changes(&copy.table, copy.rows);
             written.map(|()| format!("COPY {}", copy.rows))
         })
     }

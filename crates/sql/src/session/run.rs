@@ -339,9 +339,6 @@ impl Session {
             self.active_mut()?
                 .deferred
                 .append(std::mem::take(&mut result.deferred));
-            if let Plan::Change(plan) = &prepared.plan {
-                instance.note_changes(plan.table(), result.affected);
-            }
             return Ok(change_response(&prepared, result));
         }
         Err(changed_too_often())

@@ -7,6 +7,7 @@
 //! A table that fits into one page is simply read when a plan is made. Of a larger one without statistics, that page stands
 //! in until they are there.
 
+mod changes;
 mod column;
 mod families;
 mod loaded;
@@ -16,6 +17,7 @@ pub(crate) mod sizes;
 pub(crate) mod store;
 pub(crate) mod views;
 
+pub(crate) use changes::Changes;
 pub use column::ColumnStatistics;
 pub use loaded::LoadSample;
 
@@ -276,7 +278,7 @@ impl Instance {
     }
 
     /// A statement has inserted, updated or deleted so many rows.
-    pub(crate) fn note_changes(self: &Arc<Self>, table: &Table, rows: u64) {
+    fn note_changes(self: &Arc<Self>, table: &Table, rows: u64) {
         let entry = self.runtime.statistics.entry(table);
         let mut entry = entry.lock();
         entry.changes += rows;

@@ -130,7 +130,6 @@ impl Session {
         let result = result.await?;
         active.deferred.append(result.deferred);
         self.note_reads(&ctx)?;
-        instance.note_changes(plan.table(), result.affected);
         Ok(true)
     }
 }
