@@ -385,10 +385,10 @@ impl Binder<'_> {
             return self.internal_call("trigger function", Vec::new(), SqlType::Void);
         }
         if let Some(body) = self.inlined(&callee) {
-            // As in PostgreSQL it is the body that counts then, so that an index can have the call.
-            let volatility = match body.is_immutable {
-                true => Volatility::Immutable,
-                false => routine.volatility,
+            // As in PostgreSQL it is the body that counts then, so that an index can have the call or be searched by it.
+            let volatility = match (body.volatility, routine.volatility) {
+                (Volatility::Immutable, _) | (_, Volatility::Volatile) => body.volatility,
+                _ => routine.volatility,
             };
             self.saw_volatility(volatility);
             let is_in_routine = self.planner.surrounding.variables.is_some();
@@ -520,8 +520,7 @@ impl Binder<'_> {
         {
             return None;
         }
-        let is_immutable =
-            [binder.volatility, volatility(&body.expr)] == [Volatility::Immutable; 2];
+        binder.saw_volatility(volatility(&body.expr));
         let bound = variables.renumbered(body.expr.clone());
         let compiled = match &bound {
             Some(bound) => without_rows(bound),
@@ -531,7 +530,7 @@ impl Binder<'_> {
         Some(Inlined {
             bound,
             compiled,
-            is_immutable,
+            volatility: binder.volatility,
         })
     }
 }

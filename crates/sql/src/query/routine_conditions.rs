@@ -26,7 +26,7 @@ pub(super) struct Inlined {
     /// `None`: it reads fields of them.
     pub bound: Option<Expr>,
     pub compiled: Scalar,
-    pub is_immutable: bool,
+    pub volatility: Volatility,
 }
 
 impl Inlined {
@@ -67,8 +67,8 @@ impl Inlined {
 
     fn is_condition(&self, bound: &Expr, callee: &Callee) -> bool {
         // A function that is IMMUTABLE by its word alone is there to hide its body from an index.
-        let is_as_declared =
-            self.is_immutable || callee.routine.volatility != Volatility::Immutable;
+        let is_as_declared = self.volatility == Volatility::Immutable
+            || callee.routine.volatility != Volatility::Immutable;
         let is_opaque = self.compiled.any(&mut |part| {
             matches!(
                 part,

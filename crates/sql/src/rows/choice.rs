@@ -217,6 +217,10 @@ impl<'a> Request<'a> {
         self.allows_effects(of) && !self.query.is_read_in_part
     }
 
+    fn allows_sets(&self, of: &RowPlans) -> bool {
+        self.allows_locks(of) && !self.query.takes_turns
+    }
+
     /// For EXPLAIN: it is planned, and does not run.
     pub(super) fn explained(self) -> Self {
         Request {
@@ -360,6 +364,7 @@ impl RowPlans {
                 return Ok(Verdict::Refused("large values"));
             } else if kept.plan.acts && !may_stage
                 || kept.plan.takes_locks && !request.allows_locks(self)
+                || kept.plan.draws_sets && !request.allows_sets(self)
             {
                 return Ok(Verdict::Refused("effects"));
             } else if !kept.is_cheaper(ctx) {
@@ -440,8 +445,9 @@ impl RowPlans {
         if self.tables().scans >= MANY_SCANS {
             ctx.env.spawn.make_way().await;
         }
-        let planner = |runs_bodies| Planner {
+        let planner = |runs_bodies, draws_sets| Planner {
             runs_bodies,
+            draws_sets,
             ctx,
             // A generic plan has none.
             params: request.params.get(..types.len()).unwrap_or_default(),
@@ -450,13 +456,18 @@ impl RowPlans {
             common: &self.tables().common,
             made: Default::default(),
         };
-        let plan = |runs_bodies| planner(runs_bodies).plan(&self.bound, types, request.rows);
+        let plan = |runs_bodies, draws_sets| {
+            planner(runs_bodies, draws_sets).plan(&self.bound, types, request.rows)
+        };
         // A function that is called chooses an executor for itself.
-        let mut plan = match self.tables().has_bodies.then(|| plan(true)) {
+        let mut plan = match self.tables().has_bodies.then(|| plan(true, false)) {
             Some(Ok(it)) if it.work <= it.batch_work || ctx.settings.executor == Executor::Rows => {
                 it
             }
-            _ => plan(false)?,
+            _ => plan(false, false).or_else(|why| match why {
+                super::bind::REPEATED => plan(false, true).or(Err(why)),
+                _ => Err(why),
+            })?,
         };
         self.calls_routines
             .store(plan.calls_routines || plan.has_effects(), Relaxed);
@@ -518,7 +529,7 @@ impl Kept {
             MAX_LOCKING_WORK
         } else if ctx.settings.executor == Executor::Rows {
             f64::INFINITY
-        } else if self.plan.acts {
+        } else if self.plan.has_effects() {
             self.plan.batch_work.min(MAX_ACTING_WORK)
         } else {
             self.plan.batch_work
@@ -562,7 +573,7 @@ impl Kept {
         view.shards.catch_up(&spans, view.at, saving)
     }
 
-    /// After a stage has acted or a lock was asked for, it ends only with an answer or with [`Stop::Failed`].
+    /// After a stage or a draw has acted, it ends only with an answer or with [`Stop::Failed`].
     async fn run(
         &self,
         given: &Given<'_>,
@@ -632,10 +643,10 @@ impl Kept {
                     ..limits
                 },
             ) {
-                void if draws.wants_locks() => {
+                void if draws.wants_calls() => {
                     drop(void);
                     (may_give_up, limits) = (false, Limits::NONE);
-                    Box::pin(draws.take_locks(given.ctx)).await?;
+                    Box::pin(draws.make_calls(given.ctx)).await?;
                 }
                 void if reads.is_waiting() => {
                     drop(void);

@@ -37,6 +37,8 @@ pub struct Plan {
     pub stages: Option<Stages>,
     /// It has advisory locks, which are taken between attempts.
     pub takes_locks: bool,
+    /// It has calls in FROM that are made between attempts: see `bind::volatile`.
+    pub draws_sets: bool,
     /// What it is expected to take, and what DataFusion would.
     pub work: f64,
     pub batch_work: f64,
@@ -46,7 +48,7 @@ pub struct Plan {
 impl Plan {
     /// It makes calls after which an execution cannot change its plan or its executor.
     pub fn has_effects(&self) -> bool {
-        self.acts || self.takes_locks
+        self.acts || self.takes_locks || self.draws_sets
     }
 
     /// Whether DataFusion is the way out if it needs much memory: not where that would take many times as long.
@@ -85,6 +87,8 @@ pub struct Planner<'a> {
     pub common: &'a [Common],
     /// The bodies of SQL functions take the place of their calls.
     pub runs_bodies: bool,
+    /// Volatile routines in FROM are called between attempts, and not by stages.
+    pub draws_sets: bool,
     pub made: Made,
 }
 
@@ -127,6 +131,8 @@ pub struct Made {
     /// The calls of advisory locks, and the slots of those that have no LIMIT above them so far.
     pub locks: Sites,
     pub unlimited_locks: Vec<Slot>,
+    /// The calls in FROM that are draws, by their sites.
+    pub drawn_sets: BTreeMap<usize, Scalar>,
     /// Rows that DataFusion would read of each table, by its first slot.
     pub batch_rows: BTreeMap<Slot, f64>,
     /// Its work for each row of a table in conditions that an index would spare, by the table's first slot.
@@ -156,7 +162,9 @@ impl Planner<'_> {
         }
         // Calls of routines may give the execution up, which a lock rules out.
         let takes_locks = !self.made.locks.is_empty();
-        if takes_locks && (self.made.calls_routines || !self.made.sites.is_empty()) {
+        let draws_sets = !self.made.drawn_sets.is_empty();
+        if (takes_locks || draws_sets) && (self.made.calls_routines || !self.made.sites.is_empty())
+        {
             return Err("effects");
         }
         let rows = if rows == usize::MAX {
@@ -223,6 +231,7 @@ impl Planner<'_> {
             acts,
             stages,
             takes_locks,
+            draws_sets,
             work,
             batch_work,
             assumed,

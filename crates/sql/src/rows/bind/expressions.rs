@@ -1,7 +1,7 @@
 //! Expressions, and the subqueries in them.
 
 use super::guards::guarded;
-use super::volatile::{REPEATED, is_draw};
+use super::volatile::{REPEATED, is_acting_set, is_draw};
 use super::{Bound, Computed};
 use crate::arrow_bridge::sql_type_of;
 use crate::direct::{Scalar, comparison_of};
@@ -202,6 +202,16 @@ impl Planner<'_> {
                         if function.is_advisory() && !is_once {
                             self.made.unlimited_locks.push(draw.slot);
                         }
+                        let value = Scalar::Column(draw.slot);
+                        parts.subqueries.push(draw);
+                        return Ok(Some(value));
+                    }
+                    Some(function)
+                        if self.draws_sets && scope.1.is_empty() && is_acting_set(function) =>
+                    {
+                        let arguments = call.args.iter().map(|it| self.compile(it, scope, parts));
+                        let arguments = arguments.collect::<Planned<_>>()?;
+                        let draw = self.drawn_set(function, arguments, type_of(expr, scope)?)?;
                         let value = Scalar::Column(draw.slot);
                         parts.subqueries.push(draw);
                         return Ok(Some(value));

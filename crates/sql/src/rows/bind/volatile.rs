@@ -13,16 +13,21 @@
 //! So is an advisory lock, if it lies under a LIMIT or in a query without FROM, as in job queues. It is taken between attempts (decision 91).
 //!
 //! Calls of volatile routines and sequences are no draws. They stay in their expressions, for [`crate::rows::stages`].
+//! The exception is a set in FROM whose arguments read no row, where no stage can make it. It is called once, between attempts, when its
+//! rows are first needed. So it is not volatile for those who read them, as in PostgreSQL, and may stand anywhere (decision 92).
 
 use super::Bound;
 use super::sources::{in_memory, of_kept};
+use crate::direct::Scalar;
+use crate::direct::implication::is_written_alike;
 use crate::functions::{ScalarFunction, Volatility};
 use crate::query::{FunctionUdf, in_order, locking_calls};
 use crate::rows::optimize::Demand;
 use crate::rows::plan::{Output, Source, Step};
 use crate::rows::planner::{Origin, Planned, Planner, Scope};
 use crate::rows::relation::{Kind, Relation};
-use crate::rows::value::Slot;
+use crate::rows::stages;
+use crate::rows::value::{Asked, Slot, Subquery};
 use datafusion::logical_expr::Expr;
 use std::sync::Arc;
 use types::SqlType;
@@ -55,7 +60,46 @@ pub(super) fn is_draw(function: &ScalarFunction) -> bool {
     }
 }
 
+pub(super) fn is_acting_set(function: &ScalarFunction) -> bool {
+    stages::acts(function) && (function.callee.as_ref()).is_some_and(|it| it.routine.returns_set)
+}
+
 impl Planner<'_> {
+    /// Such a call as a draw, if it can be one. The optimiser orders several as it likes, so they must be alike, as those of one view are.
+    pub(super) fn drawn_set(
+        &mut self,
+        function: &Arc<ScalarFunction>,
+        arguments: Vec<Scalar>,
+        returns: SqlType,
+    ) -> Planned<Subquery> {
+        let reads_row =
+            |it: &Scalar| matches!(it, Scalar::Column(slot) if *slot >= self.params.len());
+        let varies = |it: &Scalar| it.is_volatile() || it.any(&mut |part| reads_row(part));
+        if arguments.iter().any(varies) {
+            return Err(REPEATED);
+        }
+        let call = Scalar::Call {
+            function: Arc::clone(function),
+            integers: None,
+            arguments,
+        };
+        let drawn = &mut self.made.drawn_sets;
+        let is_alike = drawn.values().all(|it| is_written_alike(it, &call));
+        if !is_alike
+            || drawn
+                .insert(Arc::as_ptr(function).addr(), call.clone())
+                .is_some()
+        {
+            return Err(REPEATED);
+        }
+        Ok(Subquery {
+            slot: self.slot(returns, Origin::Computed),
+            asked: Asked::Draw(call),
+            pair_work: 0.0,
+            guards: Vec::new(),
+        })
+    }
+
     /// Whether it may have other rows when it runs again.
     pub fn is_volatile(&self, relation: &Relation) -> bool {
         has_any(relation, &self.made.volatile)

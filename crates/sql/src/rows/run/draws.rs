@@ -7,11 +7,14 @@
 //! gave, and goes on to note further ones, up to as many as were taken so far. Its rows count for nothing. The locks are then taken in their
 //! order, until one gives another value than was guessed: so they are just those that an executor would take which could wait. No lock is
 //! noted once the attempt lacks a row.
+//!
+//! A volatile set in FROM is called in the same way, without a guess, and only once.
 
 use super::{Execution, Flow, Stop};
 use crate::context::StatementContext;
 use crate::direct::Scalar;
 use crate::functions::ScalarFunction;
+use crate::rows::stages;
 use crate::rows::value::Slot;
 use crate::waiting::settled;
 use rustc_hash::FxHashMap;
@@ -25,13 +28,13 @@ const OF_THE_CLOCK: [&str; 2] = ["clock_timestamp", "uuidv7"];
 #[derive(Default)]
 pub struct Draws {
     drawn: FxHashMap<Slot, Drawn>,
-    /// How many advisory locks have been asked for.
-    locks: usize,
-    /// Those that the last attempt has come to, and that have not been taken.
-    wanted: Vec<WantedLock>,
+    /// How many calls have been made between attempts.
+    calls: usize,
+    /// Those that the last attempt has come to, and that have not been made.
+    wanted: Vec<WantedCall>,
 }
 
-struct WantedLock {
+struct WantedCall {
     slot: Slot,
     function: Arc<ScalarFunction>,
     arguments: Row,
@@ -52,30 +55,30 @@ impl Draws {
         self.drawn.values_mut().for_each(|drawn| drawn.taken = 0);
     }
 
-    /// From the first advisory lock on, the execution keeps its plan and its executor.
+    /// From the first such call on, the execution keeps its plan and its executor.
     pub fn has_acted(&self) -> bool {
-        self.locks > 0
+        self.calls > 0
     }
 
-    /// Whether the last attempt has come to new advisory locks. Its outcome means nothing then.
-    pub fn wants_locks(&self) -> bool {
+    /// Whether the last attempt has come to new ones. Its outcome means nothing then.
+    pub fn wants_calls(&self) -> bool {
         !self.wanted.is_empty()
     }
 
-    /// Takes them as far as the guesses were right, and keeps their values for the next attempts.
-    pub async fn take_locks(&mut self, ctx: &StatementContext) -> Result<()> {
+    /// Makes them as far as the guesses were right, and keeps their values for the next attempts.
+    pub async fn make_calls(&mut self, ctx: &StatementContext) -> Result<()> {
         let ctx = &ctx.with_calls();
-        for lock in std::mem::take(&mut self.wanted) {
-            self.locks += 1;
+        for wanted in std::mem::take(&mut self.wanted) {
+            self.calls += 1;
             let call = Scalar::Call {
-                function: lock.function,
+                function: wanted.function,
                 integers: None,
-                arguments: (lock.arguments.iter().cloned().map(Scalar::Constant)).collect(),
+                arguments: (wanted.arguments.iter().cloned().map(Scalar::Constant)).collect(),
             };
             let value = settled(ctx, |ctx| call.eval(&[], &[], ctx)).await?;
-            let is_as_guessed = lock.guess.as_ref() == Some(&value);
-            let drawn = self.drawn.entry(lock.slot).or_default();
-            drawn.values.push((lock.arguments, value));
+            let is_as_guessed = wanted.guess.as_ref() == Some(&value);
+            let drawn = self.drawn.entry(wanted.slot).or_default();
+            drawn.values.push((wanted.arguments, value));
             if !is_as_guessed {
                 break;
             }
@@ -84,17 +87,17 @@ impl Draws {
         Ok(())
     }
 
-    /// The value of an advisory lock, or a guess. No lock is forgotten, in whatever order the rows come this time.
-    fn lock(&mut self, slot: Slot, function: &Arc<ScalarFunction>, arguments: Row) -> Flow<Datum> {
+    /// The value of a call that is made between attempts, or a guess. No lock is forgotten, in whatever order the rows come this time.
+    fn call(&mut self, slot: Slot, function: &Arc<ScalarFunction>, arguments: Row) -> Flow<Datum> {
         let Drawn { values, taken } = self.drawn.entry(slot).or_default();
         if let Some(later) = values[*taken..].iter().position(|it| it.0 == arguments) {
             values.swap(*taken, *taken + later);
             *taken += 1;
             return Ok(values[*taken - 1].1.clone());
         }
-        let last = values.last().filter(|_| self.wanted.len() < self.locks);
+        let last = values.last().filter(|_| self.wanted.len() < self.calls);
         let guess = last.map(|(_, value)| value.clone());
-        self.wanted.push(WantedLock {
+        self.wanted.push(WantedCall {
             slot,
             function: Arc::clone(function),
             arguments,
@@ -114,16 +117,25 @@ impl Execution<'_> {
         else {
             return self.eval(call);
         };
-        if self.reads.is_waiting() && function.is_advisory() {
+        let is_set = stages::acts(function);
+        if self.reads.is_waiting() && (is_set || function.is_advisory()) {
             return Err(Stop::Waiting);
         } else if self.reads.is_waiting() && OF_THE_CLOCK.contains(&function.name) {
             return self.eval(call);
         }
+        let drawn = self.draws.drawn.get_mut(&slot).filter(|_| is_set);
+        if let Some(Drawn { values, taken }) = drawn
+            && let Some((_, rows)) = values.first()
+        {
+            let (rows, is_first) = (rows.clone(), std::mem::replace(taken, 1) == 0);
+            self.hold(if is_first { rows.memory_size() } else { 0 })?;
+            return Ok(rows);
+        }
         let arguments: Row = (arguments.iter().map(|it| self.eval(it))).collect::<Flow<_>>()?;
         let bytes = size_of::<Row>() + arguments.iter().map(Datum::memory_size).sum::<usize>();
-        if function.is_advisory() {
+        if is_set || function.is_advisory() {
             self.hold(bytes)?;
-            return self.draws.lock(slot, function, arguments);
+            return self.draws.call(slot, function, arguments);
         }
         let Drawn { values, taken } = self.draws.drawn.entry(slot).or_default();
         if values.get(*taken).is_none_or(|it| it.0 != arguments) {

@@ -54,7 +54,7 @@ const CHECK_WORK: f64 = 20.0;
 pub enum Stop {
     /// The consumer of the node with this number has all that it wants.
     Enough(usize),
-    /// Enough reads are waiting to be sent, or advisory locks to be taken.
+    /// Enough reads are waiting to be sent, or calls to be made.
     Waiting,
     TooMuchWork,
     /// DataFusion would have been quicker.
@@ -162,7 +162,7 @@ impl Limits {
     };
 }
 
-/// The outcome means nothing if `reads` has some waiting afterwards, or `draws` wants locks.
+/// The outcome means nothing if `reads` has some waiting afterwards, or `draws` wants calls.
 pub fn attempt(
     plan: &Plan,
     given: &Given<'_>,
@@ -226,7 +226,7 @@ pub fn attempt(
         })
     });
     let is_last = match &flow {
-        _ if execution.draws.wants_locks() => false,
+        _ if execution.draws.wants_calls() => false,
         Err(Stop::Failed(error)) => !crate::routines::replay::is_wanted(error),
         Err(Stop::Gathered(_)) => true,
         other => other.is_ok(),
