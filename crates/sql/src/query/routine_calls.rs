@@ -420,8 +420,10 @@ impl Binder<'_> {
         let is_in_from = site.clause == super::from_functions::CLAUSE;
         let is_table = routine.returns_set && is_in_from && site.scope.parent.is_none();
         // Nothing is gained for a value that is computed once.
-        if !is_recursive && (is_table || !is_ahead && (has_rows || self.bodies.level > 0)) {
-            callee.body = self.body_of(&callee, is_in_from);
+        if is_table || !is_ahead && (has_rows || self.bodies.level > 0) {
+            if !is_recursive {
+                callee.body = self.body_of(&callee, is_in_from);
+            }
             callee.only_reads = routine.volatility == Volatility::Volatile
                 && (callee.body.is_some() || self.counts_as_stable(&callee));
         }

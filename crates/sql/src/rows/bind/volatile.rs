@@ -22,6 +22,7 @@ use crate::direct::Scalar;
 use crate::direct::implication::is_written_alike;
 use crate::functions::{ScalarFunction, Volatility};
 use crate::query::{FunctionUdf, in_order, locking_calls};
+use crate::routines::Callee;
 use crate::rows::optimize::Demand;
 use crate::rows::plan::{Output, Source, Step};
 use crate::rows::planner::{Origin, Planned, Planner, Scope};
@@ -60,8 +61,10 @@ pub(super) fn is_draw(function: &ScalarFunction) -> bool {
     }
 }
 
-pub(super) fn is_acting_set(function: &ScalarFunction) -> bool {
-    stages::acts(function) && (function.callee.as_ref()).is_some_and(|it| it.routine.returns_set)
+/// Whether it is a user's volatile routine that returns a set.
+pub fn is_acting_set(function: &ScalarFunction) -> bool {
+    let is_set = |it: &Arc<Callee>| it.routine.returns_set && !locking_calls::is_one(it);
+    stages::acts(function) && function.callee.as_ref().is_some_and(is_set)
 }
 
 impl Planner<'_> {

@@ -14,7 +14,7 @@ use super::{Execution, Flow, Stop};
 use crate::context::StatementContext;
 use crate::direct::Scalar;
 use crate::functions::ScalarFunction;
-use crate::rows::stages;
+use crate::rows::bind::is_acting_set;
 use crate::rows::value::Slot;
 use crate::waiting::settled;
 use rustc_hash::FxHashMap;
@@ -117,7 +117,7 @@ impl Execution<'_> {
         else {
             return self.eval(call);
         };
-        let is_set = stages::acts(function);
+        let is_set = is_acting_set(function);
         if self.reads.is_waiting() && (is_set || function.is_advisory()) {
             return Err(Stop::Waiting);
         } else if self.reads.is_waiting() && OF_THE_CLOCK.contains(&function.name) {
