@@ -55,7 +55,7 @@ const TERMS: &[&str] = &[
     "code = ('c' || $1)::varchar",
     "[starts_with(name, 'n_')|starts_with(name, concat('n', $1))|name LIKE 'n!%%' ESCAPE '!'|name LIKE 'n_#' ESCAPE '']",
     "[name|lower(name)] [~|~|~*|!~] ['^n#'|'^n#+$'|'^N#?#'|'n#'|'(?i)^n#'|'^(n)#*'|concat('^n', $1)]",
-    "[a <@ int4range($1, $1 + #)|int4range($2, NULL) @> a|at <@ tsrange($3::timestamp, NULL)|day <@ daterange(NULL, $3::date)]",
+    "[a <& int4range($1, $1 + #)|int4range($2, NULL) &> a|at <& tsrange($3::timestamp, NULL)|day <& daterange(NULL, $3::date)]",
     "[|NOT] EXISTS (SELECT FROM (VALUES (1), (#)) v (x) WHERE x = a)",
 ];
 
@@ -155,7 +155,8 @@ async fn database(locale: &str) -> (std::sync::Arc<node::Store>, Client) {
 async fn compare(client: &mut Client, mut dice: Generator) -> u64 {
     let shape = dice.one_of(SHAPES, 0);
     let condition = String::from_iter(shape.chars().map(|it| match it {
-        '_' => dice.one_of(TERMS, 0),
+        // The generator takes `@` for a relation.
+        '_' => dice.one_of(TERMS, 0).replace('&', "@"),
         other => other.into(),
     }));
     let (statement, order) = (dice.one_of(STATEMENTS, 0), dice.one_of(ORDERS, 0));
