@@ -56,6 +56,17 @@ pub trait Analyser: Send + Sync {
         self.expression(catalog, table, &super::parse_expression(text)?, target)
     }
 
+    /// The same for a key or the predicate of an index, whose casts follow no settings.
+    fn index_expression(
+        &self,
+        catalog: &Arc<Catalog>,
+        table: &Arc<Table>,
+        text: &str,
+        target: Option<&SqlType>,
+    ) -> Result<Analysed> {
+        self.kept_expression(catalog, Some(table), text, target)
+    }
+
     /// For each reference to a column in a query's plan, its place in the input; `None` for one of an outer query. Texts that
     /// differ in nothing but names mean the same if these are the same.
     fn column_places(

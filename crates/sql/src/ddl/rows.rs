@@ -167,7 +167,7 @@ impl IndexExpressions {
         index: &Index,
     ) -> Result<Self> {
         let analyse = |text: &str, target: Option<&SqlType>| -> Result<Analysed> {
-            analyser.kept_expression(catalog, Some(table), text, target)
+            analyser.index_expression(catalog, table, text, target)
         };
         let mut keys = Vec::with_capacity(index.columns.len());
         for column in &index.columns {

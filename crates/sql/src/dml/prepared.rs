@@ -142,7 +142,9 @@ impl Prepared {
                 defaults[position] = ColumnDefault::Region(table.region_value(position, region)?);
             }
         }
-        let mut over = |text: &str, what: &str| -> Result<Scalar> {
+        let mut of_indexes = planner.for_definitions();
+        of_indexes.surrounding.is_indexed = true;
+        let mut over = |planner: &Planner<'_>, text: &str, what: &str| -> Result<Scalar> {
             let expr = parse_expression(text)?;
             let compiled = compile_over(planner, &expr, &schema, &live, &mut declared)?;
             Ok(needs_no_query(compiled, what)?.0)
@@ -154,7 +156,7 @@ impl Prepared {
         for check in by_name {
             checks.push((
                 check.name.clone(),
-                over(&check.expression, "check constraint")?,
+                over(planner, &check.expression, "check constraint")?,
             ));
         }
         let mut indexes = Vec::with_capacity(table.indexes.len());
@@ -163,14 +165,14 @@ impl Prepared {
             for column in &index.columns {
                 values.push(match &column.key {
                     IndexKey::Column(position) => Scalar::Column(*position),
-                    IndexKey::Expression(text, _) => over(text, "index expression")?,
+                    IndexKey::Expression(text, _) => over(&of_indexes, text, "index expression")?,
                 });
             }
             values.extend(index.stored_includes().iter().copied().map(Scalar::Column));
             let predicate = match &index.predicate {
                 // It has no entries.
                 _ if !index.ready => Some(Scalar::Constant(Datum::Bool(false))),
-                Some(text) => Some(over(text, "index predicate")?),
+                Some(text) => Some(over(&of_indexes, text, "index predicate")?),
                 None => None,
             };
             let mut reads = Vec::new();

@@ -215,6 +215,10 @@ impl TracedQuery {
         let calls_on_demand = fetch.is_some()
             && in_order::has_own_effects(&query.plan)
             && in_order::can_take_turns(&query.plan);
+        if calls_on_demand {
+            query.plan = in_order::for_first_rows(query.plan)
+                .map_err(crate::query::errors::from_datafusion)?;
+        }
         query.is_read_in_part = true;
         query.takes_turns |=
             calls_on_demand || fetch.is_some() && in_order::has_acting_filter(&query.plan);

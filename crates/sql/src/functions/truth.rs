@@ -53,6 +53,7 @@ pub(super) fn context() -> StatementContext {
     StatementContext {
         view: ReadView::committed(Arc::new(MapShards::default()), Timestamp::default()),
         settings: Arc::new(ExprSettings {
+            is_replica: false,
             region: None,
             executor: Default::default(),
             time_zone: "Europe/Berlin".into(),

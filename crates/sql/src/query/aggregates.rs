@@ -497,17 +497,15 @@ fn make(
             }
             // The arguments of a window are computed for all rows. Those that are collected count as memory unless they are NULL.
             let collects = crate::functions::aggregates::collects(&udaf);
-            let guarded = |argument: Expr| match &filter {
-                Some(filter) if collects && !matches!(argument, Expr::Literal(..)) => {
-                    null_unless(filter, argument)
-                }
+            let guarded = |(at, argument): (usize, Expr)| match &filter {
+                Some(filter) if collects && at == 0 => null_unless(filter, argument),
                 Some(filter) => only_where(filter, argument),
                 None => argument,
             };
             Ok(Expr::WindowFunction(Box::new(WindowFunction {
                 fun: WindowFunctionDefinition::AggregateUDF(udaf),
                 params: WindowFunctionParams {
-                    args: arguments.into_iter().map(guarded).collect(),
+                    args: arguments.into_iter().enumerate().map(guarded).collect(),
                     partition_by: window.partition_by.clone(),
                     order_by: window.order_by.clone(),
                     window_frame: window.frame.clone(),

@@ -415,8 +415,7 @@ impl<'p> Binder<'p> {
                     return Ok(Typed::new(expr, kept));
                 }
             }
-            let around = &self.planner.surrounding;
-            if (around.is_definition || around.is_unchecked && around.is_stored)
+            if self.planner.surrounding.is_indexed
                 && let Some(cast) = super::casts::cast_in_default_style(&typed.ty, to, explicit)
             {
                 return Ok(Typed::new(cast.call(typed.expr), to.clone()));

@@ -204,14 +204,14 @@ fn is_immutable_output(from: &SqlType, to: &SqlType) -> bool {
         && to.uncollated().is_string()
 }
 
-/// Such a cast in a table's definition. There `extra_float_digits` and `bytea_output` must not count: an entry of an index is found
+/// Such a cast, or one of arrays, in the expression of an index. There `extra_float_digits` and `bytea_output` must not count: an entry of an index is found
 /// again by computing it. `None` for other casts.
 pub(super) fn cast_in_default_style(
     from: &SqlType,
     to: &SqlType,
     explicit: bool,
 ) -> Option<CastUdf> {
-    is_immutable_output(from, to).then(|| {
+    is_immutable_output(from.without_array(), to.without_array()).then(|| {
         let plain = CastUdf::new(from.clone(), to.clone(), explicit);
         CastUdf {
             ignores_style: true,

@@ -17,6 +17,7 @@ mod function;
 mod placing;
 mod settings;
 
+pub(crate) use placing::for_first_rows;
 pub(crate) use settings::reads_settings;
 pub(super) use settings::{changes_settings, follow_settings, is_custom_setting};
 

@@ -57,7 +57,7 @@ pub struct AnalyzedQuery {
     pub has_effects: bool,
     /// A row is computed only when the one before has been taken, so that routines see what was done with that.
     pub takes_turns: bool,
-    /// Its reader may stop before the last row, by a LIMIT or a cursor that is not in the plan.
+    /// Its reader may stop before the last row, by a LIMIT or a cursor that is not in the plan, or writes between its rows.
     pub is_read_in_part: bool,
     /// FOR UPDATE and its kin, in the order written.
     pub locking: Vec<Locking>,

@@ -50,6 +50,8 @@ pub struct Surrounding<'a> {
     pub context: Option<&'a crate::context::StatementContext>,
     /// See [`super::Planner::for_definitions`].
     pub is_definition: bool,
+    /// It is an expression of an index: see `casts::cast_in_default_style`.
+    pub is_indexed: bool,
     /// Its tables have the column `xmin`: see [`crate::catalog::xmin`].
     pub shows_xmin: bool,
     /// It applies a change for a subscription: rules do not count, and identity columns take any value.

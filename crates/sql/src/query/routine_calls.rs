@@ -387,7 +387,9 @@ impl Binder<'_> {
         if let Some(body) = self.inlined(&callee) {
             // As in PostgreSQL it is the body that counts then, so that an index can have the call or be searched by it.
             let volatility = match (body.volatility, routine.volatility) {
-                (Volatility::Immutable, _) | (_, Volatility::Volatile) => body.volatility,
+                (Volatility::Immutable, _) => Volatility::Immutable,
+                // What has effects may change the settings that the body reads.
+                (own, Volatility::Volatile) if !self.has_effects => own,
                 _ => routine.volatility,
             };
             self.saw_volatility(volatility);
@@ -502,6 +504,7 @@ impl Binder<'_> {
         let planner = Planner {
             surrounding: Surrounding {
                 variables: Some(&variables),
+                is_indexed: self.planner.surrounding.is_indexed,
                 ..Surrounding::default()
             },
             ..*self.planner

@@ -96,6 +96,18 @@ pub(super) fn kept_below_condition(plan: LogicalPlan, name: &str) -> Result<Logi
 fn carried(plan: &LogicalPlan, name: &str) -> DfResult<Option<(LogicalPlan, Column)>> {
     let below = match plan {
         LogicalPlan::Sort(sort) => return sorted(sort, name).map(Some),
+        // Numbers below the sort would have the calls made for all rows. The limit asks for the sort.
+        LogicalPlan::Limit(Limit {
+            fetch: Some(_),
+            input,
+            ..
+        }) if super::in_order::has_effects(input) => {
+            let is_sorted = carried(input, name)?.is_some();
+            let numbered = is_sorted.then(|| with_number(plan.clone(), row_number(), name));
+            return Ok(numbered
+                .transpose()?
+                .map(|it| (it, Column::new_unqualified(name))));
+        }
         LogicalPlan::Projection(Projection { input, .. })
         | LogicalPlan::Filter(Filter { input, .. })
         | LogicalPlan::Limit(Limit { input, .. })
@@ -133,20 +145,18 @@ fn carried(plan: &LogicalPlan, name: &str) -> DfResult<Option<(LogicalPlan, Colu
     }))
 }
 
-fn sorted(sort: &Sort, name: &str) -> DfResult<(LogicalPlan, Column)> {
-    let number = row_number().order_by(sort.expr.clone()).build()?;
+fn with_number(plan: LogicalPlan, number: Expr, name: &str) -> DfResult<LogicalPlan> {
     let computed = Column::new_unqualified(number.schema_name().to_string());
-    let mut outputs: Vec<Expr> = sort
-        .input
-        .schema()
-        .columns()
-        .into_iter()
-        .map(Expr::Column)
-        .collect();
+    let mut outputs = Vec::from_iter(plan.schema().columns().into_iter().map(Expr::Column));
     // As SQL's integers are, so that all aggregates can read it.
     outputs.push(cast(Expr::Column(computed), DataType::Int64).alias(name));
-    let input = LogicalPlanBuilder::window_plan(sort.input.as_ref().clone(), vec![number])?;
-    let input = LogicalPlanBuilder::from(input).project(outputs)?.build()?;
+    let numbered = LogicalPlanBuilder::window_plan(plan, vec![number])?;
+    LogicalPlanBuilder::from(numbered).project(outputs)?.build()
+}
+
+fn sorted(sort: &Sort, name: &str) -> DfResult<(LogicalPlan, Column)> {
+    let number = row_number().order_by(sort.expr.clone()).build()?;
+    let input = with_number(sort.input.as_ref().clone(), number, name)?;
     let plan = LogicalPlan::Sort(Sort {
         input: Arc::new(input),
         ..sort.clone()

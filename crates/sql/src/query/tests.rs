@@ -140,6 +140,7 @@ impl World {
             catalog: Arc::new(catalog),
             registry: Arc::clone(Registry::built_in()),
             settings: Arc::new(ExprSettings {
+                is_replica: false,
                 region: None,
                 executor: crate::rows::Executor::DataFusion,
                 time_zone: "UTC".into(),

@@ -445,9 +445,9 @@ impl RowPlans {
         if self.tables().scans >= MANY_SCANS {
             ctx.env.spawn.make_way().await;
         }
-        let planner = |runs_bodies, draws_sets| Planner {
+        let planner = |runs_bodies, draws_routines| Planner {
             runs_bodies,
-            draws_sets,
+            draws_routines,
             ctx,
             // A generic plan has none.
             params: request.params.get(..types.len()).unwrap_or_default(),
@@ -456,18 +456,20 @@ impl RowPlans {
             common: &self.tables().common,
             made: Default::default(),
         };
-        let plan = |runs_bodies, draws_sets| {
-            planner(runs_bodies, draws_sets).plan(&self.bound, types, request.rows)
+        let plan = |runs_bodies, draws_routines| {
+            planner(runs_bodies, draws_routines).plan(&self.bound, types, request.rows)
         };
         // A function that is called chooses an executor for itself.
         let mut plan = match self.tables().has_bodies.then(|| plan(true, false)) {
             Some(Ok(it)) if it.work <= it.batch_work || ctx.settings.executor == Executor::Rows => {
                 it
             }
-            _ => plan(false, false).or_else(|why| match why {
-                super::bind::REPEATED => plan(false, true).or(Err(why)),
-                _ => Err(why),
-            })?,
+            _ => match plan(false, false) {
+                // Stages gather all rows before a LIMIT can end their calls.
+                Ok(it) if it.acts && query.takes_turns => plan(false, true).unwrap_or(it),
+                Err(super::bind::REPEATED) => plan(false, true).or(Err(super::bind::REPEATED))?,
+                planned => planned?,
+            },
         };
         self.calls_routines
             .store(plan.calls_routines || plan.has_effects(), Relaxed);

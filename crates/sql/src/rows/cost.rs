@@ -30,8 +30,8 @@ pub const SEARCH_TEST: f64 = 1.0;
 pub const PROBE_TEST: f64 = 0.2;
 /// A call of a routine that only computes.
 pub const ROUTINE: f64 = 2.0;
-/// An advisory lock, with its share of the attempts that it causes.
-const ADVISORY_LOCK: f64 = 100.0;
+/// A call that is made between attempts, with its share of those.
+pub const BETWEEN_ATTEMPTS: f64 = 100.0;
 /// Making a row of a system catalog.
 pub const CATALOG_ROW: f64 = 3.0;
 /// DataFusion: planning for each step of a query, and reading a row that is likely to be in the column cache.
@@ -63,7 +63,6 @@ pub fn of_expression(scalar: &Scalar) -> f64 {
     scalar.any(&mut |part| {
         work += match part {
             Scalar::Column(_) | Scalar::Constant(_) | Scalar::Parameter(_) => 0.0,
-            Scalar::Call { function, .. } if function.is_advisory() => ADVISORY_LOCK,
             Scalar::Call { function, .. } if function.waits() => ROUTINE,
             Scalar::Call { integers: None, .. } | Scalar::Like { .. } => 0.15,
             Scalar::InList { list, .. } if list.iter().all(Scalar::is_row_independent) => {

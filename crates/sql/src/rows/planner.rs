@@ -35,7 +35,7 @@ pub struct Plan {
     /// It has calls that only its stages can make.
     pub acts: bool,
     pub stages: Option<Stages>,
-    /// It has advisory locks, which are taken between attempts.
+    /// It has advisory locks or volatile routines that are called between attempts, and for each row.
     pub takes_locks: bool,
     /// It has calls in FROM that are made between attempts: see `bind::volatile`.
     pub draws_sets: bool,
@@ -87,8 +87,8 @@ pub struct Planner<'a> {
     pub common: &'a [Common],
     /// The bodies of SQL functions take the place of their calls.
     pub runs_bodies: bool,
-    /// Volatile routines in FROM are called between attempts, and not by stages.
-    pub draws_sets: bool,
+    /// Volatile routines are called between attempts, and not by stages.
+    pub draws_routines: bool,
     pub made: Made,
 }
 
@@ -128,11 +128,13 @@ pub struct Made {
     pub reads_settings: bool,
     /// The slots of all draws that lock rows.
     pub locking: Vec<Slot>,
-    /// The calls of advisory locks, and the slots of those that have no LIMIT above them so far.
+    /// The calls that are made between attempts and for each row, and the slots of those that have no LIMIT above them so far.
     pub locks: Sites,
     pub unlimited_locks: Vec<Slot>,
     /// The calls in FROM that are draws, by their sites.
     pub drawn_sets: BTreeMap<usize, Scalar>,
+    /// Slots that are computed with such routines, also if nothing reads them.
+    pub always_computed: Vec<Slot>,
     /// Rows that DataFusion would read of each table, by its first slot.
     pub batch_rows: BTreeMap<Slot, f64>,
     /// Its work for each row of a table in conditions that an index would spare, by the table's first slot.
@@ -163,7 +165,12 @@ impl Planner<'_> {
         // Calls of routines may give the execution up, which a lock rules out.
         let takes_locks = !self.made.locks.is_empty();
         let draws_sets = !self.made.drawn_sets.is_empty();
-        if (takes_locks || draws_sets) && (self.made.calls_routines || !self.made.sites.is_empty())
+        // A routine may change a setting, which each later attempt would read anew. Two kinds of calls would have no order.
+        let is_unordered =
+            takes_locks && self.draws_routines && (self.made.reads_settings || draws_sets);
+        if is_unordered
+            || (takes_locks || draws_sets)
+                && (self.made.calls_routines || !self.made.sites.is_empty())
         {
             return Err("effects");
         }
@@ -264,7 +271,8 @@ impl Planner<'_> {
         let relation = self.rewritten(relation, &columns);
         let mut node = self.best(&relation, &[], demand).ok_or(TOO_LARGE)?;
         let has_calls = self.made.calls_routines || !self.made.sites.is_empty();
-        node.finish(&mut columns.clone(), &mut self.made.nodes, has_calls);
+        let mut needed = [&columns[..], &self.made.always_computed].concat();
+        node.finish(&mut needed, &mut self.made.nodes, has_calls);
         Ok(Output {
             pair_work: node.all_pair_work(1.0),
             node,

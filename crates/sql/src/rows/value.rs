@@ -56,6 +56,8 @@ pub enum Asked {
     Rows(Test, Arc<Output>),
     /// A call: see `bind::volatile`.
     Draw(Scalar),
+    /// One that is made once for an execution.
+    Once(Scalar),
 }
 
 /// What is made of a subquery's rows.
@@ -76,9 +78,9 @@ impl Subquery {
     /// The expression that it evaluates on the present row.
     pub fn operand(&self) -> Option<&Scalar> {
         match &self.asked {
-            Asked::Rows(Test::Quantified { operand, .. }, _) | Asked::Draw(operand) => {
-                Some(operand)
-            }
+            Asked::Rows(Test::Quantified { operand, .. }, _)
+            | Asked::Draw(operand)
+            | Asked::Once(operand) => Some(operand),
             Asked::Rows(..) => None,
         }
     }
@@ -91,7 +93,7 @@ impl Subquery {
     pub fn query(&self) -> Option<(&Test, &Output)> {
         match &self.asked {
             Asked::Rows(test, output) => Some((test, output)),
-            Asked::Draw(_) => None,
+            Asked::Draw(_) | Asked::Once(_) => None,
         }
     }
 }
@@ -103,6 +105,11 @@ impl Value {
         for subquery in &subqueries {
             if let Some((_, output)) = subquery.query() {
                 reads.extend(&output.reads);
+            }
+            if let Asked::Draw(Scalar::Call { function, .. }) = &subquery.asked
+                && super::bind::is_made_between_attempts(function)
+            {
+                work += super::cost::BETWEEN_ATTEMPTS;
             }
             if let Some(operand) = subquery.operand() {
                 operand.collect_columns(&mut reads);

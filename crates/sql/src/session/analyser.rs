@@ -93,6 +93,21 @@ impl Analyser for SessionAnalyser {
         analysed(&planner, table, &parse_expression(text)?, target)
     }
 
+    fn index_expression(
+        &self,
+        catalog: &Arc<Catalog>,
+        table: &Arc<Table>,
+        text: &str,
+        target: Option<&SqlType>,
+    ) -> Result<Analysed> {
+        let mut planner = self.planner(catalog);
+        (
+            planner.surrounding.is_stored,
+            planner.surrounding.is_indexed,
+        ) = (true, true);
+        analysed(&planner, Some(table), &parse_expression(text)?, target)
+    }
+
     fn column_places(
         &self,
         catalog: &Arc<Catalog>,

@@ -108,6 +108,7 @@ pub fn plan(
                 let mut analyzed = planner.query(query, declared)?;
                 if crate::query::in_order::calls_volatile_routine(&analyzed.plan) {
                     analyzed.takes_turns = crate::query::in_order::can_take_turns(&analyzed.plan);
+                    analyzed.is_read_in_part = analyzed.takes_turns;
                 }
                 check_width(&mut columns, analyzed.columns.len(), explicit, &target)?;
                 let to = Destination {

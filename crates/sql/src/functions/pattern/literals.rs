@@ -1,8 +1,7 @@
 //! The characters that every match of a regular expression has, as a pattern of LIKE. Indexes serve those by a prefix or by trigrams.
 
-use super::parts::Language;
-use super::syntax::Edge;
-use super::{Options, Pattern};
+use super::parts::{Builder, Language};
+use super::syntax::{Edge, Options, parse};
 
 const ANY: &str = "%";
 
@@ -15,8 +14,9 @@ pub fn like_pattern(expression: &str, ignore_case: bool) -> String {
         is_at_start: true,
         ignore_case,
     };
-    if let Ok(compiled) = Pattern::new(expression, Options::default()) {
-        like.add(&compiled.root.language);
+    let parsed = parse(expression, Options::default());
+    if let Ok(root) = parsed.and_then(|it| Builder::default().choice(it.branches)) {
+        like.add(&root.language);
     }
     like.skip();
     like.pattern

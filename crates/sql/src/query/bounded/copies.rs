@@ -5,7 +5,7 @@
 
 use super::Plan;
 use super::widths::add_values;
-use crate::functions::aggregates::collects;
+use crate::functions::aggregates::{collects, plain_name};
 use crate::query::safeguards::windows_of;
 use datafusion::arrow::array::{Array, RecordBatch};
 use datafusion::common::Result;
@@ -27,7 +27,11 @@ impl Copies {
     pub fn of(window: &Plan) -> Vec<Copies> {
         let is_collecting = |call: &&Arc<dyn WindowExpr>| {
             let plain = call.as_any().downcast_ref::<PlainAggregateWindowExpr>();
-            plain.is_some_and(|it| collects(it.get_aggregate_expr().fun()))
+            let function = plain.map(|it| it.get_aggregate_expr().fun());
+            // An object of `jsonb` keeps one value for each key.
+            function.is_some_and(|it| {
+                collects(it) && !plain_name(it.name()).starts_with("jsonb_object_agg")
+            })
         };
         let calls = windows_of(window).iter().filter(is_collecting);
         calls

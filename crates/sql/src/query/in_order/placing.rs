@@ -2,10 +2,11 @@
 
 use super::function::InOrder;
 use super::{
-    all_columns_needed, has_call, has_effects, has_kept_call, has_waiting_call, runs_before,
-    settings, site_of_call,
+    all_columns_needed, has_call, has_effects, has_kept_call, has_waiting_call,
+    is_volatile_routine, runs_before, settings, site_of_call,
 };
 use crate::functions::ScalarFunction;
+use crate::query::barrier::is_harmless;
 use crate::query::nested::contains_subquery;
 use crate::query::nested_function::ListOf;
 use crate::query::subquery_calls::{self, Subqueries, SubqueryCall};
@@ -27,8 +28,10 @@ pub(super) fn place(plan: LogicalPlan) -> DfResult<LogicalPlan> {
     let mut names = 0;
     // The subqueries that a LIMIT reaches. A condition would keep it out.
     let mut limited = Vec::new();
+    // Whether the next sort lies right below a LIMIT.
+    let mut is_limited = false;
     let plan = plan.transform_down_throughout(|node| match node {
-        LogicalPlan::Limit(_) => {
+        LogicalPlan::Limit(ref limit) => {
             let mut below = node.inputs()[0];
             while let LogicalPlan::Projection(_) | LogicalPlan::SubqueryAlias(_) = below {
                 if let LogicalPlan::SubqueryAlias(alias) = below {
@@ -36,12 +39,15 @@ pub(super) fn place(plan: LogicalPlan) -> DfResult<LogicalPlan> {
                 }
                 below = below.inputs()[0];
             }
+            is_limited = limit.fetch.is_some() && matches!(below, LogicalPlan::Sort(_));
             Ok(Transformed::no(node))
         }
-        LogicalPlan::Sort(sort) => match locks_after_sort(&sort, &mut names)? {
-            Some(plan) => Ok(Transformed::yes(plan)),
-            None => after_sort(sort, &mut names),
-        },
+        LogicalPlan::Sort(sort) => {
+            match conditions_after_sort(&sort, std::mem::take(&mut is_limited), &mut names)? {
+                Some(plan) => Ok(Transformed::yes(plan)),
+                None => after_sort(sort, &mut names),
+            }
+        }
         LogicalPlan::SubqueryAlias(mut alias)
             if !limited.contains(&alias.alias) && has_effects(&alias.input) =>
         {
@@ -281,51 +287,84 @@ fn place_values(values: Values, names: &mut usize) -> DfResult<LogicalPlan> {
     Projection::try_new(named.collect(), Arc::new(input)).map(LogicalPlan::Projection)
 }
 
+/// The plan of a query whose reader has its LIMIT, with [`conditions_after_sort`].
+pub(crate) fn for_first_rows(plan: LogicalPlan) -> DfResult<LogicalPlan> {
+    match plan {
+        LogicalPlan::Projection(it) => {
+            let input = for_first_rows(Arc::unwrap_or_clone(it.input))?;
+            Projection::try_new(it.expr, Arc::new(input)).map(LogicalPlan::Projection)
+        }
+        LogicalPlan::Sort(ref sort) => {
+            Ok(conditions_after_sort(sort, true, &mut 0)?.unwrap_or(plan))
+        }
+        other => Ok(other),
+    }
+}
+
 /// Conditions with advisory locks are tested on sorted rows, so that a LIMIT ends them. PostgreSQL does so where an index has the order,
-/// and job queues rely on that.
-fn locks_after_sort(sort: &Sort, names: &mut usize) -> DfResult<Option<LogicalPlan>> {
+/// and job queues rely on that. So are those with volatile routines if the sort `is_limited`, and its keys need no guard.
+fn conditions_after_sort(
+    sort: &Sort,
+    is_limited: bool,
+    names: &mut usize,
+) -> DfResult<Option<LogicalPlan>> {
     let LogicalPlan::Projection(projection) = sort.input.as_ref() else {
         return Ok(None);
     };
     let LogicalPlan::Filter(filter) = projection.input.as_ref() else {
         return Ok(None);
     };
-    let (locks, others): (Vec<Expr>, Vec<Expr>) = split_conjunction_owned(filter.predicate.clone())
+    // A subquery may become a join, which keeps no order.
+    let outputs = projection.schema.columns();
+    let is_early = |item: &Expr, output: &Column| {
+        contains_subquery(item)
+            || (sort.expr.iter()).any(|key| key.expr.column_refs().contains(output))
+    };
+    let items = || projection.expr.iter().zip(&outputs);
+    let early = items().filter(|(item, output)| is_early(item, output));
+    let mut below = Vec::from_iter(early.map(|(item, _)| item.clone()));
+    let takes_routines = is_limited && below.iter().all(|it| is_harmless(&it.clone().unalias()));
+    let (late, others): (Vec<Expr>, Vec<Expr>) = split_conjunction_owned(filter.predicate.clone())
         .into_iter()
-        .partition(|it| has_call(it, ScalarFunction::is_advisory));
-    // What may have effects is to be computed only for rows that are locked.
-    let mut beside_locks = projection.expr.iter().chain(&others);
-    let stays = |it: &Expr| has_waiting_call(it) || has_kept_call(it);
-    let Some(locks) =
-        conjunction(locks).filter(|it| !contains_subquery(it) && !beside_locks.any(stays))
-    else {
+        .partition(|it| {
+            has_call(it, ScalarFunction::is_advisory)
+                || takes_routines && has_call(it, is_volatile_routine)
+        });
+    let has_effects = |it: &Expr| has_waiting_call(it) || has_kept_call(it);
+    let late = conjunction(late).filter(|it| !contains_subquery(it));
+    let Some(late) = late.filter(|_| !below.iter().chain(&others).any(has_effects)) else {
         return Ok(None);
     };
     *names += 1;
-    let mut items = projection.expr.clone();
-    let locks = locks.transform_up(|part| match part {
-        Expr::Column(_) => {
-            let name = format!("unsorted#{names}.{}", items.len());
-            items.push(part.alias(&name));
-            Ok(Transformed::yes(Expr::Column(Column::new_unqualified(
-                name,
-            ))))
-        }
-        other => Ok(Transformed::no(other)),
+    let mut over_sorted = |expr: Expr| {
+        let moved = expr.transform_up(|part| match part {
+            Expr::Column(_) => {
+                let name = format!("unsorted#{names}.{}", below.len());
+                below.push(part.alias(&name));
+                Ok(Transformed::yes(Expr::Column(Column::new_unqualified(
+                    name,
+                ))))
+            }
+            other => Ok(Transformed::no(other)),
+        });
+        moved.data()
+    };
+    let (late, preserver) = (over_sorted(late)?, NamePreserver::new_for_projection());
+    let shown = items().map(|(item, output)| match is_early(item, output) {
+        true => Ok(Expr::Column(output.clone())),
+        false => Ok(preserver.save(item).restore(over_sorted(item.clone())?)),
     });
-    let locks = locks.data()?;
+    let shown = shown.collect::<DfResult<_>>()?;
     let mut rows = Arc::clone(&filter.input);
     if let Some(others) = conjunction(others) {
         rows = Arc::new(LogicalPlan::Filter(Filter::try_new(others, rows)?));
     }
     let sorted = LogicalPlan::Sort(Sort {
-        input: Arc::new(LogicalPlan::Projection(Projection::try_new(items, rows)?)),
+        input: Arc::new(LogicalPlan::Projection(Projection::try_new(below, rows)?)),
         ..sort.clone()
     });
-    let locked = LogicalPlan::Filter(Filter::try_new(locks, Arc::new(sorted))?);
-    let shown = projection.schema.columns().into_iter().map(Expr::Column);
-    let shown = Projection::try_new(shown.collect(), Arc::new(locked))?;
-    Ok(Some(LogicalPlan::Projection(shown)))
+    let met = LogicalPlan::Filter(Filter::try_new(late, Arc::new(sorted))?);
+    Projection::try_new(shown, Arc::new(met)).map(|it| Some(LogicalPlan::Projection(it)))
 }
 
 /// A select list with such calls is computed on sorted rows, unless they are sorted by it. The calls take

@@ -1,12 +1,12 @@
 //! Expressions, and the subqueries in them.
 
 use super::guards::guarded;
-use super::volatile::{REPEATED, is_acting_set, is_draw};
+use super::volatile::{is_acting_routine, is_draw};
 use super::{Bound, Computed};
 use crate::arrow_bridge::sql_type_of;
 use crate::direct::{Scalar, comparison_of};
+use crate::functions::Volatility;
 use crate::functions::comparison::Comparison;
-use crate::functions::{ScalarFunction, Volatility};
 use crate::query::in_order::{is_repeatable, reads_settings};
 use crate::query::routine_bodies::BodyCall;
 use crate::query::term_order::Risk;
@@ -56,6 +56,7 @@ impl Planner<'_> {
         scope: &Scope,
         computed: &mut Computed,
     ) -> Planned<Slot> {
+        let calls = self.made.locks.len();
         let value = self.value(expr, scope)?;
         if let Scalar::Column(slot) = value.scalar
             && scope.1.contains(&slot)
@@ -64,6 +65,9 @@ impl Planner<'_> {
         }
         let slot = self.slot(type_of(expr, scope)?, Origin::Computed);
         self.made.acting.extend(value.acts.then_some(slot));
+        if self.draws_routines && self.made.locks.len() > calls {
+            self.made.always_computed.push(slot);
+        }
         computed.push((slot, Arc::new(value)));
         Ok(slot)
     }
@@ -189,29 +193,13 @@ impl Planner<'_> {
             }
             Expr::ScalarFunction(call) => {
                 let is_identity = match FunctionUdf::of(&call.func).map(|it| &it.function) {
-                    Some(function) if is_draw(function) => {
-                        // The binder's copies of an operand must be one call.
-                        let site = Arc::as_ptr(function).addr();
-                        if function.is_advisory() && !self.made.locks.insert(site) {
-                            return Err(REPEATED);
-                        }
-                        let arguments = call.args.iter().map(|it| self.compile(it, scope, parts));
-                        let arguments = arguments.collect::<Planned<_>>()?;
-                        let draw = self.draw(function, arguments, type_of(expr, scope)?);
-                        let is_once = scope.1.is_empty() && self.made.scopes.is_empty();
-                        if function.is_advisory() && !is_once {
-                            self.made.unlimited_locks.push(draw.slot);
-                        }
-                        let value = Scalar::Column(draw.slot);
-                        parts.subqueries.push(draw);
-                        return Ok(Some(value));
-                    }
                     Some(function)
-                        if self.draws_sets && scope.1.is_empty() && is_acting_set(function) =>
+                        if is_draw(function)
+                            || self.draws_routines && is_acting_routine(function) =>
                     {
                         let arguments = call.args.iter().map(|it| self.compile(it, scope, parts));
                         let arguments = arguments.collect::<Planned<_>>()?;
-                        let draw = self.drawn_set(function, arguments, type_of(expr, scope)?)?;
+                        let draw = self.draw(function, arguments, type_of(expr, scope)?, scope)?;
                         let value = Scalar::Column(draw.slot);
                         parts.subqueries.push(draw);
                         return Ok(Some(value));
@@ -259,31 +247,6 @@ impl Planner<'_> {
         let result = negate(Scalar::Column(subquery.slot), negated);
         parts.subqueries.push(subquery);
         Ok(Some(result))
-    }
-
-    fn draw(
-        &mut self,
-        function: &Arc<ScalarFunction>,
-        arguments: Vec<Scalar>,
-        returns: SqlType,
-    ) -> Subquery {
-        let slot = self.slot(returns, Origin::Computed);
-        self.made.volatile.push(slot);
-        if function.callee.is_some() {
-            self.made.calls_routines = true;
-            self.made.locking.push(slot);
-        }
-        let call = Scalar::Call {
-            function: Arc::clone(function),
-            integers: None,
-            arguments,
-        };
-        Subquery {
-            slot,
-            asked: Asked::Draw(call),
-            pair_work: 0.0,
-            guards: Vec::new(),
-        }
     }
 
     fn subquery(&mut self, (relation, mut columns): Bound, test: Test) -> Planned<Subquery> {

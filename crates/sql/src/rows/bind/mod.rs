@@ -24,7 +24,7 @@ use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, SortExpr};
 pub(super) use guards::guarded;
 use std::sync::Arc;
 use types::SqlType;
-pub(super) use volatile::{REPEATED, UNLIMITED_LOCKS, is_acting_set};
+pub(super) use volatile::{REPEATED, UNLIMITED_LOCKS, is_made_between_attempts};
 
 /// Bounds the depth of the stack, the time for planning, and what an execution allocates.
 const MAX_STEPS: usize = 400;

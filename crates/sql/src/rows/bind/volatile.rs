@@ -12,9 +12,9 @@
 //!
 //! So is an advisory lock, if it lies under a LIMIT or in a query without FROM, as in job queues. It is taken between attempts (decision 91).
 //!
-//! Calls of volatile routines and sequences are no draws. They stay in their expressions, for [`crate::rows::stages`].
-//! The exception is a set in FROM whose arguments read no row, where no stage can make it. It is called once, between attempts, when its
-//! rows are first needed. So it is not volatile for those who read them, as in PostgreSQL, and may stand anywhere (decision 92).
+//! Calls of volatile routines and sequences stay in their expressions, for [`crate::rows::stages`]. Where the plan has no stages, those of
+//! routines are draws as advisory locks are (decision 92). A set in FROM whose arguments read no row is then called once, when its rows are
+//! first needed. So it is not volatile for those who read them, as in PostgreSQL, and may stand anywhere.
 
 use super::Bound;
 use super::sources::{in_memory, of_kept};
@@ -22,7 +22,6 @@ use crate::direct::Scalar;
 use crate::direct::implication::is_written_alike;
 use crate::functions::{ScalarFunction, Volatility};
 use crate::query::{FunctionUdf, in_order, locking_calls};
-use crate::routines::Callee;
 use crate::rows::optimize::Demand;
 use crate::rows::plan::{Output, Source, Step};
 use crate::rows::planner::{Origin, Planned, Planner, Scope};
@@ -61,43 +60,68 @@ pub(super) fn is_draw(function: &ScalarFunction) -> bool {
     }
 }
 
-/// Whether it is a user's volatile routine that returns a set.
-pub fn is_acting_set(function: &ScalarFunction) -> bool {
-    let is_set = |it: &Arc<Callee>| it.routine.returns_set && !locking_calls::is_one(it);
-    stages::acts(function) && function.callee.as_ref().is_some_and(is_set)
+/// Whether it is a volatile routine that only its session can run.
+pub(super) fn is_acting_routine(function: &ScalarFunction) -> bool {
+    stages::acts(function)
+        && (function.callee.as_ref()).is_some_and(|it| !locking_calls::is_one(it))
+}
+
+/// Of a draw: whether no attempt can make it.
+pub fn is_made_between_attempts(function: &ScalarFunction) -> bool {
+    function.is_advisory() || is_acting_routine(function)
 }
 
 impl Planner<'_> {
-    /// Such a call as a draw, if it can be one. The optimiser orders several as it likes, so they must be alike, as those of one view are.
-    pub(super) fn drawn_set(
+    /// A call that is taken out of its expression. `scope`: of that expression.
+    pub(super) fn draw(
         &mut self,
         function: &Arc<ScalarFunction>,
         arguments: Vec<Scalar>,
         returns: SqlType,
+        scope: &Scope,
     ) -> Planned<Subquery> {
         let reads_row =
             |it: &Scalar| matches!(it, Scalar::Column(slot) if *slot >= self.params.len());
-        let varies = |it: &Scalar| it.is_volatile() || it.any(&mut |part| reads_row(part));
-        if arguments.iter().any(varies) {
-            return Err(REPEATED);
-        }
+        let is_fixed = |it: &Scalar| !it.is_volatile() && !it.any(&mut |part| reads_row(part));
+        let is_table = is_acting_routine(function)
+            && (function.callee.as_ref()).is_some_and(|it| it.routine.returns_set)
+            && scope.1.is_empty()
+            && arguments.iter().all(is_fixed);
         let call = Scalar::Call {
             function: Arc::clone(function),
             integers: None,
             arguments,
         };
-        let drawn = &mut self.made.drawn_sets;
-        let is_alike = drawn.values().all(|it| is_written_alike(it, &call));
-        if !is_alike
-            || drawn
-                .insert(Arc::as_ptr(function).addr(), call.clone())
-                .is_some()
-        {
-            return Err(REPEATED);
+        let (slot, site) = (
+            self.slot(returns, Origin::Computed),
+            Arc::as_ptr(function).addr(),
+        );
+        // The binder's copies of an operand must be one call.
+        if is_table {
+            // The optimiser orders several as it likes, so they must be alike, as those of one view are.
+            let drawn = &mut self.made.drawn_sets;
+            let is_alike = drawn.values().all(|it| is_written_alike(it, &call));
+            if !is_alike || drawn.insert(site, call.clone()).is_some() {
+                return Err(REPEATED);
+            }
+        } else if is_made_between_attempts(function) {
+            if !self.made.locks.insert(site) {
+                return Err(REPEATED);
+            } else if !scope.1.is_empty() || !self.made.scopes.is_empty() {
+                self.made.unlimited_locks.push(slot);
+            }
+        } else if function.callee.is_some() {
+            self.made.calls_routines = true;
+            self.made.locking.push(slot);
         }
+        self.made.volatile.extend((!is_table).then_some(slot));
         Ok(Subquery {
-            slot: self.slot(returns, Origin::Computed),
-            asked: Asked::Draw(call),
+            slot,
+            asked: if is_table {
+                Asked::Once(call)
+            } else {
+                Asked::Draw(call)
+            },
             pair_work: 0.0,
             guards: Vec::new(),
         })

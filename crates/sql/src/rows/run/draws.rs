@@ -8,13 +8,13 @@
 //! order, until one gives another value than was guessed: so they are just those that an executor would take which could wait. No lock is
 //! noted once the attempt lacks a row.
 //!
-//! A volatile set in FROM is called in the same way, without a guess, and only once.
+//! Volatile routines that are draws are called in the same way.
 
 use super::{Execution, Flow, Stop};
 use crate::context::StatementContext;
 use crate::direct::Scalar;
 use crate::functions::ScalarFunction;
-use crate::rows::bind::is_acting_set;
+use crate::rows::bind::is_made_between_attempts;
 use crate::rows::value::Slot;
 use crate::waiting::settled;
 use rustc_hash::FxHashMap;
@@ -108,6 +108,13 @@ impl Draws {
 }
 
 impl Execution<'_> {
+    pub(super) fn draw_once(&mut self, slot: Slot, call: &Scalar) -> Flow<Datum> {
+        match self.draws.drawn.get(&slot) {
+            Some(Drawn { values, taken: 1.. }) => Ok(values[0].1.clone()),
+            _ => self.draw(slot, call),
+        }
+    }
+
     pub(super) fn draw(&mut self, slot: Slot, call: &Scalar) -> Flow<Datum> {
         let Scalar::Call {
             function,
@@ -117,25 +124,17 @@ impl Execution<'_> {
         else {
             return self.eval(call);
         };
-        let is_set = is_acting_set(function);
-        if self.reads.is_waiting() && (is_set || function.is_advisory()) {
+        let acts = is_made_between_attempts(function);
+        if self.reads.is_waiting() && acts {
             return Err(Stop::Waiting);
         } else if self.reads.is_waiting() && OF_THE_CLOCK.contains(&function.name) {
             return self.eval(call);
         }
-        let drawn = self.draws.drawn.get_mut(&slot).filter(|_| is_set);
-        if let Some(Drawn { values, taken }) = drawn
-            && let Some((_, rows)) = values.first()
-        {
-            let (rows, is_first) = (rows.clone(), std::mem::replace(taken, 1) == 0);
-            self.hold(if is_first { rows.memory_size() } else { 0 })?;
-            return Ok(rows);
-        }
         let arguments: Row = (arguments.iter().map(|it| self.eval(it))).collect::<Flow<_>>()?;
         let bytes = size_of::<Row>() + arguments.iter().map(Datum::memory_size).sum::<usize>();
-        if is_set || function.is_advisory() {
-            self.hold(bytes)?;
-            return self.draws.call(slot, function, arguments);
+        if acts {
+            let value = self.draws.call(slot, function, arguments)?;
+            return self.hold(bytes + value.memory_size()).map(|()| value);
         }
         let Drawn { values, taken } = self.draws.drawn.entry(slot).or_default();
         if values.get(*taken).is_none_or(|it| it.0 != arguments) {

@@ -124,6 +124,7 @@ impl Execution<'_> {
         }
         self.slots[*slot] = match asked {
             Asked::Draw(call) => self.draw(*slot, call)?,
+            Asked::Once(call) => self.draw_once(*slot, call)?,
             Asked::Rows(
                 Test::Quantified {
                     operand,
