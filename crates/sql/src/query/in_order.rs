@@ -199,9 +199,14 @@ pub(crate) fn calls_volatile_routine(plan: &LogicalPlan) -> bool {
 
 /// Whether a query, or a WITH query that it reads, takes or releases advisory locks.
 pub(crate) fn has_advisory_call(plan: &LogicalPlan) -> bool {
+    leads_to_call(plan, ScalarFunction::is_advisory)
+}
+
+/// [`plan_has_call`], also in the WITH queries that are kept for it.
+fn leads_to_call(plan: &LogicalPlan, test: fn(&ScalarFunction) -> bool) -> bool {
     let (mut left, mut seen) = (vec![plan.clone()], BTreeSet::new());
     while let Some(next) = left.pop() {
-        if plan_has_call(&next, ScalarFunction::is_advisory) {
+        if plan_has_call(&next, test) {
             return true;
         }
         let walked = next.apply_throughout(|node| {
@@ -295,7 +300,7 @@ pub(super) async fn physical_plan(
     let seeded = context.and_then(|it| it.effects.seeded());
     let draws_by_seed =
         seeded.is_some_and(|it| it.lock().is_some()) && plan_has_call(&plan, follows_seed);
-    if !is_needed(&plan) && !draws_by_seed {
+    if !is_needed(&plan) && !draws_by_seed && !leads_to_call(&plan, settings::sets) {
         return optimised(&plan, state).await;
     }
     let mut one_core = state.clone();

@@ -1,13 +1,13 @@
 //! Settings that a query both changes and reads.
 //!
 //! `current_setting` is stable, so DataFusion computes it while it plans. Beside a call that may change settings it takes its turn
-//! in each row instead. In a select list above such a call it is computed when the rows arrive. Other conditions keep the
+//! in each row instead. In a select list above such a call, and in a condition above `set_config`, it is computed when the rows arrive. Other conditions keep the
 //! constant, by which they find their keys.
 //!
 //! Other stable functions and casts read the statement's copy of the search path, the time zone, the styles and the role. In a select
 //! list beside or above `set_config` they get a new copy for each call, and count as `current_setting` does.
 
-use super::{has_call, is_volatile_routine, once, plan_has_call};
+use super::{has_call, is_volatile_routine, leads_to_call, once, plan_has_call};
 use crate::direct::Scalar;
 use crate::functions::extensions::AVAILABLE;
 use crate::functions::random::SET_SEED;
@@ -111,6 +111,12 @@ pub(super) fn read_in_turn(plan: LogicalPlan) -> Result<LogicalPlan> {
         }
         LogicalPlan::Filter(filter) if has_call(&filter.predicate, sets) => {
             node.transform_expressions(|all| in_terms_that_set(all).map(Transformed::yes))
+        }
+        LogicalPlan::Filter(filter)
+            if has_call(&filter.predicate, reads_settings)
+                && leads_to_call(&filter.input, sets) =>
+        {
+            node.transform_expressions(|all| read_late(all, false).map(Transformed::yes))
         }
         _ => Ok(Transformed::no(node)),
     });
