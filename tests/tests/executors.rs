@@ -112,7 +112,7 @@ const OVER_SUBPLANS: &[&str] = &[
     "SELECT x.a, count(y.b) OVER (ORDER BY x.a GROUPS 1 PRECEDING) b FROM @ x [|LEFT] JOIN @ y ON x.a = y.[a|b] WHERE ?x",
     "SELECT x.a, y.b FROM (SELECT * FROM @ x WHERE ?x) x FULL JOIN (SELECT * FROM @ y WHERE ?y) y ON x.a = y.a AND random() < 1",
     "SELECT twice(x.a) a, y.b FROM @ x JOIN @ y ON x.b = y.a WHERE ?x AND twice(y.b) [>|<] # AND ?y",
-    "SELECT x.a, twice(x.b) + floor(random())::int b FROM @ x WHERE ?x AND EXISTS (SELECT 1 FROM @ y WHERE y.a = x.b) ORDER BY 1, 2 LIMIT # + 1",
+    "SELECT x.a, twice(x.b) + 0 * length(current_setting('port')) b FROM @ x WHERE ?x AND EXISTS (SELECT 1 FROM @ y WHERE y.a = x.b) ORDER BY 1, 2 LIMIT # + 1",
 ];
 
 /// With a routine that only computes, one that needs the session, a volatile one, and a volatile one that only reads.

@@ -48,8 +48,8 @@ const LEAST_DETOUR: f64 = 100_000.0;
 const REPLAYS_BEFORE_STAGES: usize = 3;
 /// A plan that cannot be given up after its calls is not chosen for more, whatever DataFusion would take.
 const MAX_ACTING_WORK: f64 = 200_000.0;
-/// The same for one with advisory locks, some of which repeat the work before them: some 200 locks.
-const MAX_LOCKING_WORK: f64 = 20_000.0;
+/// The same for one with calls between attempts, some of which repeat the work before them: some 200 calls.
+const MAX_DRAWING_WORK: f64 = 20_000.0;
 /// So many calls of routines are replayed unless DataFusion is sure to be quicker, and more until the attempts have lost so much work.
 const SURE_REPLAYS: usize = 32;
 const MAX_REPLAYED_WORK: f64 = 100_000.0;
@@ -213,12 +213,12 @@ impl<'a> Request<'a> {
             && (!plan.calls_routines || is_lent())
     }
 
-    fn allows_locks(&self, of: &RowPlans) -> bool {
+    fn allows_draws(&self, of: &RowPlans) -> bool {
         self.allows_effects(of) && !self.query.is_read_in_part
     }
 
     fn allows_sets(&self, of: &RowPlans) -> bool {
-        self.allows_locks(of) && !self.query.takes_turns
+        self.allows_draws(of) && !self.query.takes_turns
     }
 
     /// For EXPLAIN: it is planned, and does not run.
@@ -363,7 +363,7 @@ impl RowPlans {
             {
                 return Ok(Verdict::Refused("large values"));
             } else if kept.plan.acts && !may_stage
-                || kept.plan.takes_locks && !request.allows_locks(self)
+                || kept.plan.draws_act && !request.allows_draws(self)
                 || kept.plan.draws_sets && !request.allows_sets(self)
             {
                 return Ok(Verdict::Refused("effects"));
@@ -527,8 +527,8 @@ impl Kept {
     }
 
     fn rival_work(&self, ctx: &StatementContext) -> f64 {
-        if self.plan.takes_locks {
-            MAX_LOCKING_WORK
+        if self.plan.draws_act {
+            MAX_DRAWING_WORK
         } else if ctx.settings.executor == Executor::Rows {
             f64::INFINITY
         } else if self.plan.has_effects() {

@@ -36,7 +36,7 @@ pub struct Plan {
     pub acts: bool,
     pub stages: Option<Stages>,
     /// It has advisory locks or volatile routines that are called between attempts, and for each row.
-    pub takes_locks: bool,
+    pub draws_act: bool,
     /// It has calls in FROM that are made between attempts: see `bind::volatile`.
     pub draws_sets: bool,
     /// What it is expected to take, and what DataFusion would.
@@ -48,7 +48,7 @@ pub struct Plan {
 impl Plan {
     /// It makes calls after which an execution cannot change its plan or its executor.
     pub fn has_effects(&self) -> bool {
-        self.acts || self.takes_locks || self.draws_sets
+        self.acts || self.draws_act || self.draws_sets
     }
 
     /// Whether DataFusion is the way out if it needs much memory: not where that would take many times as long.
@@ -129,8 +129,10 @@ pub struct Made {
     /// The slots of all draws that lock rows.
     pub locking: Vec<Slot>,
     /// The calls that are made between attempts and for each row, and the slots of those that have no LIMIT above them so far.
-    pub locks: Sites,
-    pub unlimited_locks: Vec<Slot>,
+    pub acting_draws: Sites,
+    pub unlimited_draws: Vec<Slot>,
+    /// The slots of such calls whose values can hardly be guessed.
+    pub unguessed_draws: Vec<Slot>,
     /// The calls in FROM that are draws, by their sites.
     pub drawn_sets: BTreeMap<usize, Scalar>,
     /// Slots that are computed with such routines, also if nothing reads them.
@@ -159,17 +161,17 @@ impl Planner<'_> {
             self.slot(parameter.clone(), Origin::Computed);
         }
         let bound = self.relation(query)?;
-        if !self.made.unlimited_locks.is_empty() {
+        if !self.made.unlimited_draws.is_empty() {
             return Err(super::bind::UNLIMITED_LOCKS);
         }
-        // Calls of routines may give the execution up, which a lock rules out.
-        let takes_locks = !self.made.locks.is_empty();
+        // Calls of routines may give the execution up, which a draw that acts rules out.
+        let draws_act = !self.made.acting_draws.is_empty();
         let draws_sets = !self.made.drawn_sets.is_empty();
         // A routine may change a setting, which each later attempt would read anew. Two kinds of calls would have no order.
         let is_unordered =
-            takes_locks && self.draws_routines && (self.made.reads_settings || draws_sets);
+            draws_act && self.draws_routines && (self.made.reads_settings || draws_sets);
         if is_unordered
-            || (takes_locks || draws_sets)
+            || (draws_act || draws_sets)
                 && (self.made.calls_routines || !self.made.sites.is_empty())
         {
             return Err("effects");
@@ -237,7 +239,7 @@ impl Planner<'_> {
             calls_routines,
             acts,
             stages,
-            takes_locks,
+            draws_act,
             draws_sets,
             work,
             batch_work,

@@ -56,7 +56,7 @@ impl Planner<'_> {
         scope: &Scope,
         computed: &mut Computed,
     ) -> Planned<Slot> {
-        let calls = self.made.locks.len();
+        let calls = self.made.acting_draws.len();
         let value = self.value(expr, scope)?;
         if let Scalar::Column(slot) = value.scalar
             && scope.1.contains(&slot)
@@ -65,7 +65,7 @@ impl Planner<'_> {
         }
         let slot = self.slot(type_of(expr, scope)?, Origin::Computed);
         self.made.acting.extend(value.acts.then_some(slot));
-        if self.draws_routines && self.made.locks.len() > calls {
+        if self.draws_routines && self.made.acting_draws.len() > calls {
             self.made.always_computed.push(slot);
         }
         computed.push((slot, Arc::new(value)));

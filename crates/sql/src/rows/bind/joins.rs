@@ -50,7 +50,7 @@ impl Planner<'_> {
             true => Join::around(input),
             false => Join::of(input),
         };
-        let (mut volatile, locks) = (Vec::new(), self.made.unlimited_locks.len());
+        let (mut volatile, draws) = (Vec::new(), self.made.unlimited_draws.len());
         for term in terms {
             match term {
                 Expr::Exists(it) if may_repeat && !it.negated => {
@@ -78,8 +78,9 @@ impl Planner<'_> {
                     .extend(self.conditions(Some(term), &scope, &mut volatile)?),
             }
         }
+        self.require_guessable(first)?;
         // PostgreSQL would test it as soon as the tables that it reads are joined.
-        let acts = self.made.unlimited_locks.len() > locks || volatile.iter().any(|it| it.acts);
+        let acts = self.made.unlimited_draws.len() > draws || volatile.iter().any(|it| it.acts);
         if join.members.len() > 1 && acts {
             return Err(REPEATED);
         }
@@ -234,6 +235,9 @@ impl Planner<'_> {
         let mut volatile = Vec::new();
         let conditions =
             self.without_acts(|it| it.conditions(join.filter.as_ref(), &scope, &mut volatile))?;
+        if join.join_type == JoinType::Inner && join.filter.is_some() {
+            self.require_guessable(first)?;
+        }
         let all = match (join.join_type, &join.on[..]) {
             (JoinType::Inner, []) => self.joined(left, right, conditions, false),
             _ if !volatile.is_empty() => return Err(REPEATED),

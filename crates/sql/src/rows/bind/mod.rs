@@ -153,7 +153,7 @@ impl Planner<'_> {
         let [skip, fetch] = counts.map(|it| it.map(&mut count).transpose());
         let (skip, fetch) = (skip?, fetch?);
         if fetch.is_some() {
-            (self.made.unlimited_locks).retain(|slot| !input.slots.contains(slot));
+            (self.made.unlimited_draws).retain(|slot| !input.slots.contains(slot));
         }
         let limit = Limit {
             skip,

@@ -105,10 +105,13 @@ impl Planner<'_> {
                 return Err(REPEATED);
             }
         } else if is_made_between_attempts(function) {
-            if !self.made.locks.insert(site) {
+            if !self.made.acting_draws.insert(site) {
                 return Err(REPEATED);
             } else if !scope.1.is_empty() || !self.made.scopes.is_empty() {
-                self.made.unlimited_locks.push(slot);
+                self.made.unlimited_draws.push(slot);
+                if !matches!(self.made.types[slot], SqlType::Bool | SqlType::Void) {
+                    self.made.unguessed_draws.push(slot);
+                }
             }
         } else if function.callee.is_some() {
             self.made.calls_routines = true;
@@ -137,6 +140,15 @@ impl Planner<'_> {
         self.made.volatile.last().is_some_and(|slot| *slot >= first)
     }
 
+    /// Of a condition on the slots from `first` on. If it rejects many rows, a LIMIT above does not bound the calls below, and each
+    /// of those that cannot be guessed takes an attempt.
+    pub(super) fn require_guessable(&self, first: Slot) -> Planned<()> {
+        let mut unguessed = self.made.unguessed_draws.iter();
+        let is_unbounded =
+            unguessed.any(|it| *it >= first && self.made.unlimited_draws.contains(it));
+        (!is_unbounded).then_some(()).ok_or(REPEATED)
+    }
+
     /// Binds what the optimiser may run more or less often than it is written.
     pub(super) fn repeatable<T>(
         &mut self,
@@ -152,7 +164,7 @@ impl Planner<'_> {
         &mut self,
         bind: impl FnOnce(&mut Self) -> Planned<T>,
     ) -> Planned<T> {
-        let calls = |it: &Self| (it.made.sites.len(), it.made.unlimited_locks.len());
+        let calls = |it: &Self| (it.made.sites.len(), it.made.unlimited_draws.len());
         let before = calls(self);
         let bound = bind(self)?;
         (calls(self) == before).then_some(bound).ok_or(REPEATED)
@@ -186,7 +198,7 @@ impl Planner<'_> {
     /// The plan of a relation that reads nothing from outside, and that the caller will run only once.
     pub(super) fn run_once(&mut self, bound: Bound, demand: Demand<'_>) -> Planned<Arc<Output>> {
         // All its rows are made, however few its reader takes.
-        if has_any(&bound.0, &self.made.unlimited_locks) {
+        if has_any(&bound.0, &self.made.unlimited_draws) {
             return Err(UNLIMITED_LOCKS);
         }
         let own = bound.0.slots.clone();

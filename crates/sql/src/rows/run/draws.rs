@@ -19,10 +19,13 @@ use crate::rows::value::Slot;
 use crate::waiting::settled;
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
-use types::{Datum, Result, Row};
+use types::{Datum, Error, Result, Row, SqlState};
 
 /// Their values must ascend. So those are not kept that an attempt gets after a read which it has passed over.
 const OF_THE_CLOCK: [&str; 2] = ["clock_timestamp", "uuidv7"];
+
+/// Between the attempts of an execution, which was chosen for some hundreds. Each may repeat the work before it.
+const MAX_CALLS: usize = 100_000;
 
 /// Those of one plan's attempts, by their slots.
 #[derive(Default)]
@@ -69,6 +72,13 @@ impl Draws {
     pub async fn make_calls(&mut self, ctx: &StatementContext) -> Result<()> {
         let ctx = &ctx.with_calls();
         for wanted in std::mem::take(&mut self.wanted) {
+            if self.calls == MAX_CALLS {
+                let message = format!(
+                    "a query that was expected to make few volatile calls has made {MAX_CALLS}"
+                );
+                return Err(Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
+                    .hint("ANALYZE its tables, or SET phantom.executor = 'datafusion' for it."));
+            }
             self.calls += 1;
             let call = Scalar::Call {
                 function: wanted.function,
@@ -87,10 +97,16 @@ impl Draws {
         Ok(())
     }
 
-    /// The value of a call that is made between attempts, or a guess. No lock is forgotten, in whatever order the rows come this time.
+    /// The value of a call that is made between attempts, or a guess. No call is forgotten, in whatever order the rows come this time.
     fn call(&mut self, slot: Slot, function: &Arc<ScalarFunction>, arguments: Row) -> Flow<Datum> {
         let Drawn { values, taken } = self.drawn.entry(slot).or_default();
-        if let Some(later) = values[*taken..].iter().position(|it| it.0 == arguments) {
+        // NaN is not equal to itself.
+        let printed = arguments.ne(&arguments).then(|| format!("{arguments:?}"));
+        let is_same = |earlier: &Row| match &printed {
+            Some(printed) => format!("{earlier:?}") == *printed,
+            None => *earlier == arguments,
+        };
+        if let Some(later) = values[*taken..].iter().position(|it| is_same(&it.0)) {
             values.swap(*taken, *taken + later);
             *taken += 1;
             return Ok(values[*taken - 1].1.clone());
