@@ -216,8 +216,11 @@ impl TracedQuery {
             && in_order::has_own_effects(&query.plan)
             && in_order::can_take_turns(&query.plan);
         if calls_on_demand {
-            query.plan = in_order::for_first_rows(query.plan)
-                .map_err(crate::query::errors::from_datafusion)?;
+            let lifted = |plan| {
+                in_order::for_first_rows(plan).map_err(crate::query::errors::from_datafusion)
+            };
+            query.row_plans = Arc::new(query.row_plans.changed(lifted)?);
+            query.plan = lifted(query.plan)?;
         }
         query.is_read_in_part = true;
         query.takes_turns |=

@@ -112,9 +112,16 @@ pub(super) fn read_in_turn(plan: LogicalPlan) -> Result<LogicalPlan> {
         LogicalPlan::Filter(filter) if has_call(&filter.predicate, sets) => {
             node.transform_expressions(|all| in_terms_that_set(all).map(Transformed::yes))
         }
-        LogicalPlan::Filter(filter)
-            if has_call(&filter.predicate, reads_settings)
-                && leads_to_call(&filter.input, sets) =>
+        LogicalPlan::Filter(logical::Filter {
+            predicate: condition,
+            ..
+        })
+        | LogicalPlan::Join(logical::Join {
+            filter: Some(condition),
+            join_type: logical::JoinType::Inner,
+            ..
+        }) if has_call(condition, reads_settings)
+            && node.inputs().iter().any(|it| leads_to_call(it, sets)) =>
         {
             node.transform_expressions(|all| read_late(all, false).map(Transformed::yes))
         }
