@@ -90,6 +90,16 @@ type Building = (CancelToken, JoinHandle<Result<Vec<String>, Error>>);
 
 /// Starts the build of `t_new`, and has `other` keep it from ending by a row of the last large partition.
 async fn build_and_hold(world: &World, other: &mut Client, sql: &'static str) -> Building {
+    build_and_hold_by(world, other, sql, "").await
+}
+
+/// `more`: further statements of the transaction that holds the build.
+async fn build_and_hold_by(
+    world: &World,
+    other: &mut Client,
+    sql: &'static str,
+    more: &str,
+) -> Building {
     let began = Instant::now();
     loop {
         let mut client = world.client(0).await;
@@ -98,7 +108,9 @@ async fn build_and_hold(world: &World, other: &mut Client, sql: &'static str) ->
         let begun = "SELECT count(*) FROM pg_class WHERE relname = 't_new'";
         until(other, begun, "1").await;
         other
-            .ok("BEGIN; UPDATE t21 SET a = a + 1 WHERE id = 9000")
+            .ok(&format!(
+                "BEGIN; UPDATE t21 SET a = a + 1 WHERE id = 9000; {more}"
+            ))
             .await;
         let open =
             "SELECT count(*) FROM pg_index WHERE indrelid = 't21'::regclass AND NOT indisvalid";
@@ -222,7 +234,9 @@ async fn if_not_exists_waits_for_the_build_of_another_session() {
     client.ok("CREATE ROLE guest; CREATE TABLE log ()").await;
     let create = "CREATE UNIQUE INDEX IF NOT EXISTS t_new ON t (id)";
     let add = "ALTER TABLE t ADD CONSTRAINT t_new UNIQUE (id)";
-    let (_, building) = build_and_hold(&world, &mut other, add).await;
+    // The build may have read the row of `t21` already. The next partition holds it then.
+    let later = "UPDATE t22 SET a = a + 1 WHERE id = 9998";
+    let (_, building) = build_and_hold_by(&world, &mut other, add, later).await;
     for (before, state) in [
         ("SET LOCAL lock_timeout = 1", "55P03"),
         ("INSERT INTO log DEFAULT VALUES", "55006"),
