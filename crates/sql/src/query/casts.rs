@@ -102,7 +102,7 @@ pub struct CastUdf {
     pub rules: Option<Arc<DomainRules>>,
     /// What takes the place of the built-in conversion in [`CastUdf::convert`]. No plan has such a one.
     pub conversion: Option<Arc<super::user_casts::Conversion>>,
-    /// See [`cast_in_default_style`].
+    /// See `cast_in_default_style`.
     pub ignores_style: bool,
     name: String,
     signature: Signature,
