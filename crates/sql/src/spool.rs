@@ -83,6 +83,14 @@ impl Spool {
         })
     }
 
+    /// Takes the first rows out: none after the last. Those in memory stay counted.
+    pub fn pop_page(&mut self) -> Result<Vec<Row>> {
+        match self {
+            Spool::Memory(rows, _) => Ok(std::mem::take(rows)),
+            Spool::Disk(pages, _) => pages.pop_page(),
+        }
+    }
+
     pub fn into_source(self) -> RowSource {
         match self {
             Spool::Memory(rows, memory) => RowSource::counted(rows, memory),

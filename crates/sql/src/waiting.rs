@@ -18,6 +18,7 @@ use crate::functions::catalog_functions::sizes::Counted;
 use crate::query::subquery_calls::{self, Running};
 use crate::routines::replay::Wanted;
 use crate::routines::{Callee, Evaluation, trial};
+use futures::TryFutureExt;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -55,6 +56,8 @@ pub struct Calls {
     /// In an attempt, where nothing waits.
     wanted: Option<Arc<Wanted>>,
     subqueries: Option<Running>,
+    /// The answers of routines that are not volatile serve later rows, too.
+    keeps_answers: bool,
 }
 
 #[derive(Default)]
@@ -102,6 +105,25 @@ impl StatementContext {
         StatementContext {
             calls: Some(Arc::new(calls)),
             ..self.clone()
+        }
+    }
+
+    /// As [`StatementContext::with_calls`], for [`settled_in_row`]. `keeps_answers`: see `routines::replay`.
+    pub fn for_pulled_rows(&self, keeps_answers: bool) -> StatementContext {
+        let calls = Calls {
+            keeps_answers,
+            ..Calls::default()
+        };
+        StatementContext {
+            calls: Some(Arc::new(calls)),
+            ..self.clone()
+        }
+    }
+
+    /// Forgets the calls of the row before.
+    pub fn begin_row(&self) {
+        if let Some(calls) = &self.calls {
+            calls.row.lock().begin();
         }
     }
 
@@ -233,9 +255,25 @@ impl StatementContext {
                         arguments.to_vec(),
                     ))
                 }
+                _ if calls.keeps_answers => MaybeReady::pending(self.kept_call(callee, arguments)),
                 _ => MaybeReady::pending(self.call(callee, arguments.to_vec(), None)),
             }),
         }
+    }
+
+    fn kept_call(
+        &self,
+        callee: &Arc<Callee>,
+        arguments: &[Datum],
+    ) -> impl Future<Output = Result<Datum>> + use<> {
+        let queue = (self.queue.clone()).filter(|it| it.answers.has_room(arguments));
+        let kept = queue.map(|it| (it, Arc::clone(callee), arguments.to_vec()));
+        self.call(callee, arguments.to_vec(), None)
+            .inspect_ok(|value| {
+                if let Some((queue, callee, arguments)) = kept {
+                    queue.answers.add(callee, &arguments, value.clone());
+                }
+            })
     }
 
     /// The value of a volatile function, which stays the same for the row.
@@ -261,7 +299,7 @@ impl StatementContext {
 impl RowCalls {
     fn begin(&mut self) {
         self.made.clear();
-        (self.is_settling, self.site, self.by_arguments) = (true, 0, false);
+        (self.site, self.by_arguments) = (0, false);
         self.waiting = None;
     }
 
@@ -322,17 +360,27 @@ async fn for_elements(
 /// The value of `evaluate`, which may make calls that wait.
 pub async fn settled<T>(
     ctx: &StatementContext,
-    mut evaluate: impl FnMut(&StatementContext) -> Result<T>,
+    evaluate: impl FnMut(&StatementContext) -> Result<T>,
 ) -> Result<T> {
     let own;
-    let (ctx, calls) = match &ctx.calls {
-        Some(calls) => (ctx, calls),
+    let ctx = match &ctx.calls {
+        Some(_) => ctx,
         None => {
             own = ctx.with_calls();
-            (&own, own.calls.as_ref().expect("it was made with them"))
+            &own
         }
     };
-    calls.row.lock().begin();
+    ctx.begin_row();
+    settled_in_row(ctx, evaluate).await
+}
+
+/// The same for one of several expressions of a row, in a context that has calls. A call that an earlier one has made is not made again.
+pub async fn settled_in_row<T>(
+    ctx: &StatementContext,
+    mut evaluate: impl FnMut(&StatementContext) -> Result<T>,
+) -> Result<T> {
+    let calls = ctx.calls.as_ref().expect("it was made with them");
+    calls.row.lock().is_settling = true;
     loop {
         let (asked, pending) = {
             let result = evaluate(ctx);

@@ -213,7 +213,7 @@ impl TracedQuery {
             first = source.identity.begin_at(first);
         }
         let calls_on_demand = fetch.is_some()
-            && in_order::has_own_effects(&query.plan)
+            && in_order::has_own_effects(query.row_plans.bound())
             && in_order::can_take_turns(&query.plan);
         if calls_on_demand {
             let lifted = |plan| {
@@ -222,9 +222,11 @@ impl TracedQuery {
             query.row_plans = Arc::new(query.row_plans.changed(lifted)?);
             query.plan = lifted(query.plan)?;
         }
-        query.is_read_in_part = true;
         query.takes_turns |=
             calls_on_demand || fetch.is_some() && in_order::has_acting_filter(&query.plan);
+        if query.takes_turns || in_order::has_advisory_call(&query.plan) {
+            query.turns = Some(fetch.as_ref().map_or(usize::MAX, |_| SPARE_ROWS));
+        }
         let has_sets = query
             .plan
             .exists(|step| Ok(matches!(step, LogicalPlan::Unnest(_))));
@@ -293,7 +295,7 @@ impl TracedQuery {
                     rows.start(runtime, None).await?;
                 }
                 return Ok(rows);
-            } else if left.is_none() || !in_order::has_own_effects(&self.query.plan) {
+            } else if left.is_none() || !in_order::has_own_effects(self.query.row_plans.bound()) {
                 rows.seen = None;
                 rows.found = Box::pin(Rows::of(&self.query, params, ctx, txn, runtime)).await?;
                 return Ok(rows);

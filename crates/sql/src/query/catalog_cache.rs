@@ -73,6 +73,7 @@ pub(crate) struct CatalogRows {
 }
 
 /// A virtual table as the row executor reads it.
+#[derive(Clone)]
 pub(crate) struct CatalogSource {
     pub rows: Arc<CatalogRows>,
     /// They are good only for estimates.

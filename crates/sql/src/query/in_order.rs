@@ -143,15 +143,17 @@ pub(crate) fn has_effects(plan: &LogicalPlan) -> bool {
     })
 }
 
-/// Whether a query calls volatile routines for its own rows, and not only within the subqueries and WITH queries in its FROM clause.
+/// Whether a query as it was bound calls volatile routines for its own rows, and not only within the subqueries and WITH queries in its FROM clause.
 pub(crate) fn has_own_effects(plan: &LogicalPlan) -> bool {
     let mut left = vec![plan];
     while let Some(node) = left.pop() {
-        if node
-            .expressions()
-            .iter()
-            .any(|it| has_call(it, is_volatile_routine))
-        {
+        let in_subquery = |part: &Expr| {
+            let query = super::nested::subquery_in(part);
+            Ok(query.is_some_and(|it| calls_volatile_routine(&it.subquery)))
+        };
+        let calls =
+            |it: &Expr| has_call(it, is_volatile_routine) || it.exists(in_subquery).unwrap_or(true);
+        if node.expressions().iter().any(calls) {
             return true;
         }
         if !matches!(node, LogicalPlan::SubqueryAlias(_)) {

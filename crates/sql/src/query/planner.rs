@@ -57,8 +57,9 @@ pub struct AnalyzedQuery {
     pub has_effects: bool,
     /// A row is computed only when the one before has been taken, so that routines see what was done with that.
     pub takes_turns: bool,
-    /// Its reader may stop before the last row, by a LIMIT or a cursor that is not in the plan, or writes between its rows.
-    pub is_read_in_part: bool,
+    /// The same in the row executor, which needs it only where the reader writes between the rows, or has a LIMIT that is not in the plan.
+    /// About so many rows are taken then.
+    pub turns: Option<usize>,
     /// FOR UPDATE and its kin, in the order written.
     pub locking: Vec<Locking>,
 }
@@ -210,13 +211,10 @@ impl<'a> Planner<'a> {
             .collect();
         let parts = binder.finish();
         let plan = super::nested::settle(bound.plan.clone())?;
-        let has_other_effects = parts.has_effects
-            && !parts.calls_routines
-            && !super::in_order::has_advisory_call(&bound.plan);
         let row_plans = Arc::new(RowPlans::new(
             bound.plan,
             super::nested::runs_for_each_row(&plan),
-            has_other_effects || parts.acts.is_some() || !parts.locking.is_empty(),
+            parts.acts.is_some() || !parts.locking.is_empty(),
         ));
         if let Some(acts) = parts.acts {
             super::actions::check_places(&plan, acts)?;
@@ -227,7 +225,7 @@ impl<'a> Planner<'a> {
                 || parts.locks_by_calls
                 || parts.calls_routines && super::in_order::calls_reading_routine(&plan))
                 && super::in_order::may_end_early(&plan),
-            is_read_in_part: false,
+            turns: None,
             plan,
             columns,
             untyped,

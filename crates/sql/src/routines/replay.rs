@@ -5,7 +5,7 @@
 //! query goes to DataFusion after all, that finds the answers too: no call is made twice. Subqueries that lock rows
 //! (`query::locking_calls`) are called in the same way.
 //!
-//! Where a plan has stages (`rows::stages`), only its first few calls are replayed.
+//! Where the rows of a plan can be pulled (`rows::calls`), only its first few calls are replayed.
 
 use super::Callee;
 use crate::context::StatementContext;
@@ -38,6 +38,7 @@ struct Kept {
     values: FxHashMap<usize, (Arc<Callee>, FxHashMap<String, Datum>)>,
     count: usize,
     bytes: usize,
+    has_large: bool,
 }
 
 /// Whether an attempt has ended only for want of an answer.
@@ -52,19 +53,18 @@ impl Wanted {
         Error::internal(WANTED)
     }
 
-    /// Has the session make the call, and keeps its answer. `false`: there are too many, or they are too large.
-    pub async fn answer(&self, ctx: &StatementContext) -> Result<bool> {
+    /// Has the session make the call, and keeps its answer. `false`: it `may_give_up`, and there are too many or they are too large.
+    pub async fn answer(&self, ctx: &StatementContext, may_give_up: bool) -> Result<bool> {
         let wanted = self.0.lock().take();
         let (Some((callee, arguments)), Some(queue)) = (wanted, &ctx.queue) else {
             return Ok(false);
         };
-        if !is_small(&arguments) || queue.answers.is_full() {
+        if may_give_up && !queue.answers.has_room(&arguments) {
             return Ok(false);
         }
-        let printed = format!("{arguments:?}");
-        let value = ctx.call(&callee, arguments, None).await?;
+        let value = ctx.call(&callee, arguments.clone(), None).await?;
         ctx.cancel.check()?;
-        queue.answers.add(callee, printed, value);
+        queue.answers.add(callee, &arguments, value);
         Ok(true)
     }
 }
@@ -73,7 +73,7 @@ impl Answers {
     pub fn find(&self, callee: &Arc<Callee>, arguments: &[Datum]) -> Option<Datum> {
         let kept = self.0.lock();
         let (_, values) = kept.values.get(&Arc::as_ptr(callee).addr())?;
-        let printed = is_small(arguments).then(|| format!("{arguments:?}"))?;
+        let printed = (kept.has_large || is_small(arguments)).then(|| format!("{arguments:?}"))?;
         values.get(&printed).cloned()
     }
 
@@ -82,8 +82,14 @@ impl Answers {
         *self.0.lock() = Kept::default();
     }
 
-    fn add(&self, callee: Arc<Callee>, arguments: String, value: Datum) {
+    pub fn has_room(&self, arguments: &[Datum]) -> bool {
+        is_small(arguments) && !self.is_full()
+    }
+
+    pub fn add(&self, callee: Arc<Callee>, arguments: &[Datum], value: Datum) {
         let mut kept = self.0.lock();
+        kept.has_large |= !is_small(arguments);
+        let arguments = format!("{arguments:?}");
         kept.count += 1;
         kept.bytes += arguments.len() + value.memory_size();
         let own = kept.values.entry(Arc::as_ptr(&callee).addr());
@@ -91,7 +97,7 @@ impl Answers {
         values.insert(arguments, value);
     }
 
-    fn is_full(&self) -> bool {
+    pub fn is_full(&self) -> bool {
         let kept = self.0.lock();
         kept.count >= MAX_CALLS || kept.bytes > MAX_VALUE_BYTES
     }

@@ -3,20 +3,19 @@
 //! A plan is made for the parameters of one execution and kept for the next ones, as long as its statistics are the newest.
 //! An execution that takes [`WRONG_BY`] times what was expected is planned again for its own parameters. One that takes
 //! [`PATIENCE`] times what DataFusion would is left to that.
-//!
-//! An execution that is long, or asks other nodes for much, has this node's replicas catch up and reads those (decision 65).
 
+use super::attempts::Attempts;
 use super::planner::{Plan, Planned, Planner};
 use super::run::reads::Reads;
-use super::run::{Answer, Draws, Flow, Given, Limits, Staged, Stop, attempt};
+use super::run::{Answer, Given, Limits, Stop};
 use super::subplans::Subplans;
 use super::tables::Tables;
+use super::turns;
 use crate::context::StatementContext;
 use crate::direct::scalar::is_large;
 use crate::explain::profile::Part;
 use crate::query::{AnalyzedQuery, Runtime, virtual_table};
 use crate::response::RowSource;
-use crate::routines::replay::{self, Wanted};
 use crate::statistics::{TableStatistics, WRONG_BY};
 use crate::table_codec::{Spans, prefix_span};
 use datafusion::logical_expr::LogicalPlan;
@@ -26,33 +25,18 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use txn::kv::{Key, Value};
-use types::{Datum, Error, MaybeReady, Result, SqlState, key};
+use types::{Datum, MaybeReady, Result, key};
 
-const PATIENCE: f64 = 3.0;
+pub(super) const PATIENCE: f64 = 3.0;
 /// A query with so many may take long to plan, which is work for the threads that compute.
 const MANY_SCANS: usize = 8;
 /// Work that may be done on the thread of a session.
-const SHORT_WORK: f64 = 2000.0;
+pub(super) const SHORT_WORK: f64 = 2000.0;
 /// What DataFusion is taken to need for a recursion: it plans and reads anew for each round.
 const RECURSION_WORK: f64 = 2_000_000.0;
-/// Each exchange repeats the work before it. More are made only until they have cost so much work, as by a recursion along a chain of rows.
-const MAX_EXCHANGES: usize = 100;
-const CHAIN_DETOUR: f64 = 1_000_000.0;
-/// Work from which it pays that replicas catch up. Beside writers that takes about as long as a commit.
-const CATCH_UP_WORK: f64 = 3000.0;
-/// The detour of an execution is usually up to so many times its work. A longer one shows that more is at stake than was expected.
-const USUAL_DETOUR: f64 = 3.0;
-/// What exchanges may cost in any case. DataFusion's estimate is for columns in a cache, which those of other nodes often are not.
-const LEAST_DETOUR: f64 = 100_000.0;
-/// After so many calls that had to be replayed, the stages make the others. The first call at a place is never just tried.
-const REPLAYS_BEFORE_STAGES: usize = 3;
-/// A plan that cannot be given up after its calls is not chosen for more, whatever DataFusion would take.
+/// A plan that cannot be given up after its calls is not chosen for more, whatever DataFusion would take. It is for up to so much where
+/// DataFusion might make calls that a LIMIT spares.
 const MAX_ACTING_WORK: f64 = 200_000.0;
-/// The same for one with calls between attempts, some of which repeat the work before them: some 200 calls.
-const MAX_DRAWING_WORK: f64 = 20_000.0;
-/// So many calls of routines are replayed unless DataFusion is sure to be quicker, and more until the attempts have lost so much work.
-const SURE_REPLAYS: usize = 32;
-const MAX_REPLAYED_WORK: f64 = 100_000.0;
 /// How often a plan's statistics are looked at.
 const CHECK_MICROS: i64 = 1_000_000;
 /// They are also looked at when executions grow beyond so many times their estimate, as in a routine that fills its table.
@@ -184,41 +168,27 @@ impl<'a> Request<'a> {
             });
         }
         Ok(match verdict {
-            Verdict::Ran(_, answer) => Outcome::Rows(match answer.spool {
-                Some(spool) => spool.into_source(),
+            Verdict::Ran(_, answer) => Outcome::Rows(match answer.source {
+                Some(source) => source,
                 None => RowSource::counted(answer.rows, answer.memory),
             }),
             Verdict::Refused(_) => Outcome::Unsupported,
             // The direct executor may have a way.
-            Verdict::Costly(kept) if kept.plan.has_effects() => Outcome::Unsupported,
+            Verdict::Costly(kept) if kept.plan.acts => Outcome::Unsupported,
             _ => Outcome::TooMany,
         })
     }
 
-    /// Whether all calls may be made now, and nothing can force the execution to DataFusion afterwards.
-    fn allows_effects(&self, of: &RowPlans) -> bool {
-        let is_subplan = !std::ptr::eq(of, Arc::as_ptr(&self.query.row_plans));
-        let parts = self.ctx.parts.as_ref();
-        self.rows == usize::MAX
-            && !is_subplan
-            && (of.tables().common.is_empty() || parts.is_none_or(|it| it.common_rows().is_none()))
-    }
-
-    fn allows_stages(&self, plan: &Plan, of: &RowPlans) -> bool {
-        let queue = self.ctx.queue.as_ref();
+    /// Whether the plan's rows may be pulled. Calls that act must all be wanted, and nothing may force the execution to DataFusion
+    /// after them.
+    fn may_pull(&self, plan: &Plan, of: &RowPlans) -> bool {
+        let (query, parts, queue) = (self.query, self.ctx.parts.as_ref(), self.ctx.queue.as_ref());
         let is_lent = || queue.is_none_or(|it| !it.lent.lock().has_ended());
-        plan.stages.is_some()
-            && self.allows_effects(of)
-            && !self.query.takes_turns
+        let is_whole = self.rows == usize::MAX && std::ptr::eq(of, Arc::as_ptr(&query.row_plans));
+        plan.calls.is_some()
+            && (of.tables().common.is_empty() || parts.is_none_or(|it| it.common_rows().is_none()))
             && (!plan.calls_routines || is_lent())
-    }
-
-    fn allows_draws(&self, of: &RowPlans) -> bool {
-        self.allows_effects(of) && !self.query.is_read_in_part
-    }
-
-    fn allows_sets(&self, of: &RowPlans) -> bool {
-        self.allows_draws(of) && !self.query.takes_turns
+            && (!plan.acts || is_whole)
     }
 
     /// For EXPLAIN: it is planned, and does not run.
@@ -232,7 +202,7 @@ impl<'a> Request<'a> {
 
 impl RowPlans {
     /// `repeats`: DataFusion would run a part of the query for each row. `has_effects`: it locks rows or has effects that
-    /// no stage can have.
+    /// this executor cannot have.
     pub fn new(bound: LogicalPlan, repeats: bool, has_effects: bool) -> RowPlans {
         RowPlans {
             bound,
@@ -356,16 +326,13 @@ impl RowPlans {
             // DataFusion computes apart from the session, which then hears a cancel request at once. But it follows no index,
             // and plans long for the rows that it takes from a constant, and again for each round or outer row.
             let has_rows = !self.tables().stored.is_empty() || self.tables().has_sets;
-            let may_stage = request.allows_stages(&kept.plan, self);
+            let may_pull = request.may_pull(&kept.plan, self);
             let plans_often = self.repeats || self.tables().has_recursion;
             if !plans_often && kept.plan.growing.iter().any(|it| it.grows(params))
                 || !has_rows && kept.has_large_value(params)
             {
                 return Ok(Verdict::Refused("large values"));
-            } else if kept.plan.acts && !may_stage
-                || kept.plan.draws_act && !request.allows_draws(self)
-                || kept.plan.draws_sets && !request.allows_sets(self)
-            {
+            } else if kept.plan.acts && !may_pull {
                 return Ok(Verdict::Refused("effects"));
             } else if !kept.is_cheaper(ctx) {
                 return Ok(Verdict::Costly(kept));
@@ -377,17 +344,25 @@ impl RowPlans {
             let limits = kept.limits(ctx, is_second);
             // The same plan would run into the same limit again.
             let attempt = Some([kept.plan.work, limits.rival].map(f64::to_bits));
-            if attempt == exceeded && !kept.plan.has_effects() {
+            if attempt == exceeded && !kept.plan.acts {
                 break;
             }
             // Once it has had effects, it could not begin again for that.
             let outdated = catalogs.iter().position(|it| it.is_outdated);
-            let flow = match outdated.filter(|_| kept.plan.has_effects()) {
+            let flow = match outdated.filter(|_| kept.plan.acts) {
                 Some(number) => Err(Stop::Outdated(number)),
-                None => kept.run(&given, &mut reads, limits, may_stage).await,
+                None if kept.plan.acts && request.query.turns.is_some() => {
+                    let (kept, reads) = (Arc::clone(&kept), std::mem::take(&mut reads));
+                    Box::pin(turns::start(request.query, kept, &given, reads, limits)).await
+                }
+                None => {
+                    let attempts = Attempts::new(&kept, given, &mut reads, limits);
+                    attempts.run(may_pull, None).await
+                }
             };
             match flow {
                 Ok(answer) => {
+                    kept.note_work(answer.work);
                     if self.misses.load(Relaxed) > 0 {
                         self.misses.store(0, Relaxed);
                     }
@@ -400,10 +375,10 @@ impl RowPlans {
                     let table = &self.tables().catalogs[number];
                     let current = virtual_table::current(table, ctx, runtime.columns());
                     catalogs[number] = Box::pin(current).await?;
-                    known = Some(kept).filter(|it| it.plan.has_effects());
+                    known = Some(kept).filter(|it| it.plan.acts);
                 }
                 // The direct executor may have a way.
-                Err(_) if kept.plan.has_effects() => return Ok(Verdict::Refused("effects")),
+                Err(_) if kept.plan.acts => return Ok(Verdict::Refused("effects")),
                 Err(_) => break,
             }
         }
@@ -445,9 +420,9 @@ impl RowPlans {
         if self.tables().scans >= MANY_SCANS {
             ctx.env.spawn.make_way().await;
         }
-        let planner = |runs_bodies, draws_routines| Planner {
+        let planner = |runs_bodies, keeps_sets| Planner {
             runs_bodies,
-            draws_routines,
+            keeps_sets,
             ctx,
             // A generic plan has none.
             params: request.params.get(..types.len()).unwrap_or_default(),
@@ -456,8 +431,13 @@ impl RowPlans {
             common: &self.tables().common,
             made: Default::default(),
         };
-        let plan = |runs_bodies, draws_routines| {
-            planner(runs_bodies, draws_routines).plan(&self.bound, types, request.rows)
+        let is_whole = std::ptr::eq(self, Arc::as_ptr(&query.row_plans));
+        let rows = match query.turns {
+            Some(rows) if is_whole && request.rows == usize::MAX => rows,
+            _ => request.rows,
+        };
+        let plan = |runs_bodies, keeps_sets| {
+            planner(runs_bodies, keeps_sets).plan(&self.bound, types, rows)
         };
         // A function that is called chooses an executor for itself.
         let mut plan = match self.tables().has_bodies.then(|| plan(true, false)) {
@@ -465,14 +445,12 @@ impl RowPlans {
                 it
             }
             _ => match plan(false, false) {
-                // Stages gather all rows before a LIMIT can end their calls.
-                Ok(it) if it.acts && query.takes_turns => plan(false, true).unwrap_or(it),
                 Err(super::bind::REPEATED) => plan(false, true).or(Err(super::bind::REPEATED))?,
                 planned => planned?,
             },
         };
         self.calls_routines
-            .store(plan.calls_routines || plan.has_effects(), Relaxed);
+            .store(plan.calls_routines || plan.acts, Relaxed);
         if self.repeats {
             plan.batch_work = f64::INFINITY;
         } else if self.tables().has_recursion {
@@ -517,7 +495,7 @@ impl Kept {
                 < CHECK_MICROS
     }
 
-    fn has_large_value(&self, params: &[Datum]) -> bool {
+    pub(super) fn has_large_value(&self, params: &[Datum]) -> bool {
         params.iter().any(is_large)
             || self
                 .plan
@@ -526,15 +504,26 @@ impl Kept {
                 .any(|it| it.makes_large_value(params))
     }
 
-    fn rival_work(&self, ctx: &StatementContext) -> f64 {
-        if self.plan.draws_act {
-            MAX_DRAWING_WORK
-        } else if ctx.settings.executor == Executor::Rows {
-            f64::INFINITY
-        } else if self.plan.has_effects() {
-            self.plan.batch_work.min(MAX_ACTING_WORK)
-        } else {
-            self.plan.batch_work
+    pub(super) fn expected(&self) -> f64 {
+        f64::from(self.expected.load(Relaxed))
+    }
+
+    fn note_work(&self, work: f64) {
+        let expected = self.expected();
+        if !(expected * 0.75..=expected / 0.75 + 20.0).contains(&work) {
+            self.expected.store(work as u32, Relaxed);
+            if work > expected.max(OUTGROWN_BY * self.plan.work) {
+                self.checked_micros.store(0, Relaxed);
+            }
+        }
+    }
+
+    pub(super) fn rival_work(&self, ctx: &StatementContext) -> f64 {
+        match &self.plan.calls {
+            _ if ctx.settings.executor == Executor::Rows => f64::INFINITY,
+            Some(calls) if calls.ends_early => MAX_ACTING_WORK,
+            _ if self.plan.acts => self.plan.batch_work.min(MAX_ACTING_WORK),
+            _ => self.plan.batch_work,
         }
     }
 
@@ -544,7 +533,7 @@ impl Kept {
         Limits {
             work: match is_second {
                 true => f64::INFINITY,
-                false => SHORT_WORK.max(WRONG_BY * f64::from(self.expected.load(Relaxed))),
+                false => SHORT_WORK.max(WRONG_BY * self.expected()),
             },
             // The cost of pairs has its margin already.
             rival: PATIENCE * rival - (PATIENCE - 1.0) * rival.min(self.plan.output.pair_work),
@@ -555,14 +544,7 @@ impl Kept {
         self.plan.work <= self.rival_work(ctx)
     }
 
-    /// `work`: what the attempts have lost for so many calls. A plan that reads much for each spares DataFusion few calls.
-    fn has_replayed_enough(&self, replays: usize, work: f64, ctx: &StatementContext) -> bool {
-        let reads_much = replays > REPLAYS_BEFORE_STAGES && work > SHORT_WORK * replays as f64;
-        reads_much && work > PATIENCE * self.rival_work(ctx)
-            || replays >= SURE_REPLAYS && work > MAX_REPLAYED_WORK
-    }
-
-    fn catch_up(&self, given: &Given<'_>, reads: &Reads, work: f64) -> MaybeReady<()> {
+    pub(super) fn catch_up(&self, given: &Given<'_>, reads: &Reads, work: f64) -> MaybeReady<()> {
         let narrow = super::with_stack(|| self.plan.spans_ahead(given.params, given.ctx));
         let spans = narrow.unwrap_or_else(|| {
             // Of partitions, only a sample has statistics.
@@ -573,119 +555,5 @@ impl Kept {
         });
         let (view, saving) = (&given.ctx.view, Duration::from_micros(work as u64));
         view.shards.catch_up(&spans, view.at, saving)
-    }
-
-    /// After a stage or a draw has acted, it ends only with an answer or with [`Stop::Failed`].
-    async fn run(
-        &self,
-        given: &Given<'_>,
-        reads: &mut Reads,
-        limits: Limits,
-        may_stage: bool,
-    ) -> Flow<Answer> {
-        let mut staged = self
-            .plan
-            .stages
-            .as_ref()
-            .filter(|_| may_stage)
-            .map(|it| Staged::new(it, self.plan.acts));
-        let mut draws = Draws::default();
-        let mut flow = (self.make_attempts(given, reads, &mut draws, limits, &mut staged)).await;
-        let waits = std::mem::take(&mut reads.waits);
-        if let Ok(answer) = &mut flow {
-            waits.add_to(&mut answer.measured);
-        }
-        flow.map_err(|stop| match stop {
-            _ if !draws.has_acted() && !staged.as_ref().is_some_and(Staged::has_acted) => stop,
-            Stop::Failed(_) => stop,
-            Stop::TooMuchMemory => Error::new(SqlState::OUT_OF_MEMORY, "out of memory").into(),
-            _ => Error::internal("a query was given up after its calls").into(),
-        })
-    }
-
-    /// Makes attempts until one has all its reads. What takes long does so on the threads for that.
-    async fn make_attempts(
-        &self,
-        given: &Given<'_>,
-        reads: &mut Reads,
-        draws: &mut Draws,
-        mut limits: Limits,
-        staged: &mut Option<Staged<'_>>,
-    ) -> Flow<Answer> {
-        let expected = f64::from(self.expected.load(Relaxed));
-        let mut is_long = expected > SHORT_WORK * 0.75 || self.has_large_value(given.params);
-        let wanted = self.plan.calls_routines.then(Arc::<Wanted>::default);
-        let ctx = (wanted.as_ref()).map(|it| Box::new(given.ctx.for_attempts(it)));
-        let given = &Given {
-            ctx: ctx.as_deref().unwrap_or(given.ctx),
-            ..*given
-        };
-        let mut catch_up_from = CATCH_UP_WORK;
-        let (mut replays, mut may_give_up) = (0, true);
-        while !may_give_up || reads.exchanges <= MAX_EXCHANGES || reads.detour < CHAIN_DETOUR {
-            let at_stake = expected.max(reads.detour / USUAL_DETOUR);
-            if at_stake >= catch_up_from {
-                catch_up_from = 2.0 * at_stake;
-                self.catch_up(given, reads, at_stake).await;
-            }
-            if is_long {
-                given.ctx.pause().await?;
-            }
-            let timer = given.ctx.timer();
-            match attempt(
-                &self.plan,
-                given,
-                reads,
-                draws,
-                staged
-                    .as_ref()
-                    .filter(|_| self.plan.acts || replays >= REPLAYS_BEFORE_STAGES),
-                Limits {
-                    work: if is_long { limits.work } else { SHORT_WORK },
-                    ..limits
-                },
-            ) {
-                void if draws.wants_calls() => {
-                    drop(void);
-                    (may_give_up, limits) = (false, Limits::NONE);
-                    Box::pin(draws.make_calls(given.ctx)).await?;
-                }
-                void if reads.is_waiting() => {
-                    drop(void);
-                    if may_give_up
-                        && reads.detour > LEAST_DETOUR.max(PATIENCE * self.rival_work(given.ctx))
-                    {
-                        break;
-                    }
-                    let asked = reads.waiting();
-                    Box::pin(reads.exchange(given.ctx, may_give_up)).await?;
-                    reads.waits.divide(timer.nanos(), asked);
-                }
-                Err(Stop::Failed(error)) if replay::is_wanted(&error) => match &wanted {
-                    _ if self.has_replayed_enough(replays, reads.replayed, given.ctx) => break,
-                    Some(wanted) if Box::pin(wanted.answer(given.ctx)).await? => replays += 1,
-                    _ => break,
-                },
-                Err(Stop::Gathered(input)) => {
-                    if self.plan.acts {
-                        (may_give_up, limits) = (false, Limits::NONE);
-                    }
-                    let staged = staged.as_mut().expect("the attempt was given them");
-                    Box::pin(staged.run(*input, given.ctx)).await?;
-                }
-                Err(Stop::TooMuchWork) if !is_long && limits.work > SHORT_WORK => is_long = true,
-                Ok(answer)
-                    if !(expected * 0.75..=expected / 0.75 + 20.0).contains(&answer.work) =>
-                {
-                    self.expected.store(answer.work as u32, Relaxed);
-                    if answer.work > expected.max(OUTGROWN_BY * self.plan.work) {
-                        self.checked_micros.store(0, Relaxed);
-                    }
-                    return Ok(answer);
-                }
-                done => return done,
-            }
-        }
-        Err(Stop::Waiting)
     }
 }

@@ -30,8 +30,6 @@ pub const SEARCH_TEST: f64 = 1.0;
 pub const PROBE_TEST: f64 = 0.2;
 /// A call of a routine that only computes.
 pub const ROUTINE: f64 = 2.0;
-/// A call that is made between attempts, with its share of those.
-pub const BETWEEN_ATTEMPTS: f64 = 100.0;
 /// Making a row of a system catalog.
 pub const CATALOG_ROW: f64 = 3.0;
 /// DataFusion: planning for each step of a query, and reading a row that is likely to be in the column cache.

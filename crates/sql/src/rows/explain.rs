@@ -65,6 +65,11 @@ impl Choice {
         self
     }
 
+    /// Of a run that has come further.
+    pub(super) fn with_counts(self, measured: Vec<Measured>) -> Choice {
+        Choice { measured, ..self }
+    }
+
     /// Whether the direct executor is asked next.
     pub fn is_refused(&self) -> bool {
         match &self.reason {
@@ -177,7 +182,7 @@ impl Tree<'_> {
                 let mut shown = self.node(input);
                 if let Some((below, own)) = shown.measured.as_mut().zip(self.measured.get(node.id))
                 {
-                    // The calls of a stage.
+                    // The time of its calls.
                     below.nanos = below.nanos.max(own.nanos);
                 }
                 self.describe(node, &mut shown);

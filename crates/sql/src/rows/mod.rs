@@ -15,13 +15,15 @@
 //! What must not happen twice is kept from one attempt to the next: volatile values (`run::draws`), and the answers of calls that the
 //! session makes for it (`routines::replay`).
 //!
-//! Volatile routines and sequences are called between attempts (`stages`), after which the execution keeps its plan and its executor.
-//! Where that cannot be done, DataFusion calls them over the rows of `subplans`.
+//! Calls that act, such as those of volatile routines and sequences, are made between attempts at the parts of a plan (`calls`), after which
+//! the execution keeps its plan and its executor. Where that cannot be done, DataFusion calls them over the rows of `subplans`.
 //!
 //! It does not lock rows itself. Expressions, access paths and aggregates are those of the other executors.
 
 mod ahead;
+mod attempts;
 mod bind;
+mod calls;
 mod choice;
 mod cost;
 mod explain;
@@ -32,9 +34,9 @@ mod planner;
 mod relation;
 mod rewrite;
 mod run;
-mod stages;
 mod subplans;
 mod tables;
+mod turns;
 mod value;
 
 pub use choice::{Executor, Outcome, Request, RowPlans};

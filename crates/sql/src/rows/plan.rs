@@ -31,7 +31,7 @@ pub struct Node {
     pub pair_work: f64,
     /// The slots that it must provide. While the plan is made, all that it could; then those that are read.
     pub slots: Vec<Slot>,
-    /// All slots that may be read after it. Only sets, and plans with calls, note them.
+    /// All slots that may be read after it. Only sets, the last nodes of queries, and plans with calls note them.
     pub needed: Vec<Slot>,
 }
 
@@ -291,6 +291,16 @@ impl Source {
         }
     }
 
+    /// Whether a call that [acts](super::calls::acts) makes its rows.
+    pub fn acts(&self) -> bool {
+        match self {
+            Source::Values(rows, _) => rows.iter().flatten().any(|it| it.acts),
+            Source::Common(output, ..) => output.acts,
+            Source::Recursion { start, step, .. } => start.acts || step.acts,
+            Source::Returned(..) | Source::Working(..) => false,
+        }
+    }
+
     pub fn collect_reads(&self, out: &mut Vec<Slot>) {
         match self {
             Source::Values(rows, _) => out.extend(rows.iter().flatten().flat_map(|it| &it.reads)),
@@ -311,6 +321,14 @@ impl Step {
             Step::GroupingSets(sets) => &sets.aggregates,
             _ => &[],
         }
+    }
+
+    /// Whether it may take all rows of its input before it gives one.
+    pub fn takes_all_rows(&self) -> bool {
+        matches!(
+            self,
+            Step::Sort { .. } | Step::Group { .. } | Step::GroupingSets(_) | Step::Window { .. }
+        )
     }
 
     /// The slots that it adds to those of its input.

@@ -1,7 +1,7 @@
 //! From a bound query to a [`Plan`]: `bind` makes relations of it, `rewrite` simplifies those, and `optimize` makes nodes.
 
+use super::calls::{Calls, Sites};
 use super::plan::Output;
-use super::stages::{self, Sites, Stages};
 use super::tables::Common;
 use super::value::Slot;
 use super::{cost, optimize::Demand};
@@ -32,13 +32,12 @@ pub struct Plan {
     pub growing: Vec<Scalar>,
     /// Some that may need the session.
     pub calls_routines: bool,
-    /// It has calls that only its stages can make.
+    /// It has calls after which an execution cannot change its plan or its executor. Its rows must be pulled.
     pub acts: bool,
-    pub stages: Option<Stages>,
-    /// It has advisory locks or volatile routines that are called between attempts, and for each row.
-    pub draws_act: bool,
-    /// It has calls in FROM that are made between attempts: see `bind::volatile`.
-    pub draws_sets: bool,
+    /// Its routines may change settings that it reads.
+    pub follows_settings: bool,
+    /// `None`: its rows need not be pulled, or cannot.
+    pub calls: Option<Calls>,
     /// What it is expected to take, and what DataFusion would.
     pub work: f64,
     pub batch_work: f64,
@@ -46,11 +45,6 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// It makes calls after which an execution cannot change its plan or its executor.
-    pub fn has_effects(&self) -> bool {
-        self.acts || self.draws_act || self.draws_sets
-    }
-
     /// Whether DataFusion is the way out if it needs much memory: not where that would take many times as long.
     pub fn may_move(&self) -> bool {
         const FAR_LONGER: f64 = 10.0;
@@ -87,8 +81,8 @@ pub struct Planner<'a> {
     pub common: &'a [Common],
     /// The bodies of SQL functions take the place of their calls.
     pub runs_bodies: bool,
-    /// Volatile routines are called between attempts, and not by stages.
-    pub draws_routines: bool,
+    /// Sets of volatile routines in FROM are values that are made once: see `bind::volatile`.
+    pub keeps_sets: bool,
     pub made: Made,
 }
 
@@ -118,25 +112,18 @@ pub struct Made {
     /// Steps of the bound plan, and alternatives that were looked at.
     pub steps: usize,
     pub alternatives: usize,
+    /// How many limits lie above the step that is being bound.
+    pub limits: usize,
     /// How many barriers lie above the relation that is being planned.
     pub barriers: usize,
     /// The slots of draws, but for those in what is sure to run only once.
     pub volatile: Vec<Slot>,
-    /// The calls that [act](stages::acts), and the slots that are computed with them.
+    /// The calls that [act](super::calls::acts), and the slots that are computed with them.
     pub sites: Sites,
     pub acting: Vec<Slot>,
     pub reads_settings: bool,
     /// The slots of all draws that lock rows.
     pub locking: Vec<Slot>,
-    /// The calls that are made between attempts and for each row, and the slots of those that have no LIMIT above them so far.
-    pub acting_draws: Sites,
-    pub unlimited_draws: Vec<Slot>,
-    /// The slots of such calls whose values can hardly be guessed.
-    pub unguessed_draws: Vec<Slot>,
-    /// The calls in FROM that are draws, by their sites.
-    pub drawn_sets: BTreeMap<usize, Scalar>,
-    /// Slots that are computed with such routines, also if nothing reads them.
-    pub always_computed: Vec<Slot>,
     /// Rows that DataFusion would read of each table, by its first slot.
     pub batch_rows: BTreeMap<Slot, f64>,
     /// Its work for each row of a table in conditions that an index would spare, by the table's first slot.
@@ -160,22 +147,8 @@ impl Planner<'_> {
         for parameter in parameters {
             self.slot(parameter.clone(), Origin::Computed);
         }
+        self.made.limits = usize::from(rows < usize::MAX);
         let bound = self.relation(query)?;
-        if !self.made.unlimited_draws.is_empty() {
-            return Err(super::bind::UNLIMITED_LOCKS);
-        }
-        // Calls of routines may give the execution up, which a draw that acts rules out.
-        let draws_act = !self.made.acting_draws.is_empty();
-        let draws_sets = !self.made.drawn_sets.is_empty();
-        // A routine may change a setting, which each later attempt would read anew. Two kinds of calls would have no order.
-        let is_unordered =
-            draws_act && self.draws_routines && (self.made.reads_settings || draws_sets);
-        if is_unordered
-            || (draws_act || draws_sets)
-                && (self.made.calls_routines || !self.made.sites.is_empty())
-        {
-            return Err("effects");
-        }
         let rows = if rows == usize::MAX {
             f64::INFINITY
         } else {
@@ -190,18 +163,10 @@ impl Planner<'_> {
         )?;
         let sites = std::mem::take(&mut self.made.sites);
         let acts = !sites.is_empty();
-        let lone = acts
-            .then(|| stages::of_lone_row(&output.node, &sites))
+        let calls = (acts || self.made.calls_routines)
+            .then(|| Calls::of(&output.node, self.made.nodes, sites, rows.is_finite()))
             .flatten();
-        // A routine may change a setting, which each later attempt would read anew.
-        let is_unsteady = lone.is_none() && (self.made.reads_settings || self.runs_bodies);
-        let stages = lone.or_else(|| {
-            (acts || self.made.calls_routines)
-                .then(|| stages::of(&output.node, sites))?
-                // Without routines DataFusion streams its rows, so there may be any number.
-                .filter(|it| self.made.calls_routines || stages::bound_rows(it, &output.node))
-        });
-        if acts && (stages.is_none() || is_unsteady) {
+        if acts && calls.is_none() {
             return Err(super::bind::REPEATED);
         }
         let estimate = output.node.estimate;
@@ -210,6 +175,7 @@ impl Planner<'_> {
             nodes,
             growing,
             calls_routines,
+            reads_settings,
             repeats_bodies,
             large_bytes,
             repeats_large_value,
@@ -238,9 +204,8 @@ impl Planner<'_> {
             growing,
             calls_routines,
             acts,
-            stages,
-            draws_act,
-            draws_sets,
+            follows_settings: acts && calls_routines && reads_settings,
+            calls,
             work,
             batch_work,
             assumed,
@@ -273,8 +238,8 @@ impl Planner<'_> {
         let relation = self.rewritten(relation, &columns);
         let mut node = self.best(&relation, &[], demand).ok_or(TOO_LARGE)?;
         let has_calls = self.made.calls_routines || !self.made.sites.is_empty();
-        let mut needed = [&columns[..], &self.made.always_computed].concat();
-        node.finish(&mut needed, &mut self.made.nodes, has_calls);
+        node.finish(&mut columns.clone(), &mut self.made.nodes, has_calls);
+        node.needed.clone_from(&columns);
         Ok(Output {
             pair_work: node.all_pair_work(1.0),
             node,

@@ -15,7 +15,7 @@ pub struct Relation {
     pub slots: Range<Slot>,
     /// The slots that it takes from outside.
     pub reads: Vec<Slot>,
-    /// One of its steps has a call that [acts](super::stages::acts).
+    /// One of its steps has a call that [acts](super::calls::acts).
     pub acts: bool,
     pub memo: Memo,
 }
@@ -126,8 +126,8 @@ impl Relation {
         reads.sort_unstable();
         reads.dedup();
         let acts = match &kind {
-            Kind::Source(Source::Common(output, ..), _) => output.acts,
-            Kind::Table { .. } | Kind::Catalog(_) | Kind::Source(..) => false,
+            Kind::Source(source, _) => source.acts(),
+            Kind::Table { .. } | Kind::Catalog(_) => false,
             Kind::Join(join) => join.members.iter().any(|it| it.relation.acts),
             Kind::Step(step, input) => input.acts || step.values().iter().any(|it| it.acts),
             Kind::Ordered(_, input) | Kind::Barrier(input) => input.acts,

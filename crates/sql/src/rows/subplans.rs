@@ -1,6 +1,6 @@
 //! Indexes for queries that need DataFusion.
 //!
-//! A volatile call that no stage can make leaves a query to DataFusion, which reads tables whole. But the joins and conditions
+//! A volatile call that the row executor cannot make leaves a query to DataFusion, which reads tables whole. But the joins and conditions
 //! below that step may touch few rows. So each input of a refused step is offered to the row executor, and so on downwards.
 //! DataFusion gets the rows of those that ran in their place:
 //!

@@ -1,5 +1,6 @@
 //! Expressions over slots.
 
+use super::calls::has_acting_call;
 use super::plan::Output;
 use crate::direct::Scalar;
 use crate::direct::choice::plain_column;
@@ -28,7 +29,7 @@ pub struct Value {
     pub is_counted: bool,
     /// It is such a derived one, which DataFusion does not have.
     pub is_implied: bool,
-    /// It has a call that [acts](super::stages::acts), outside of its subqueries.
+    /// Each evaluation may make a call that [acts](super::calls::acts), also in a subquery.
     pub acts: bool,
     /// For which rows it may fail, as far as [`crate::query::term_order`] can tell.
     pub risk: Risk,
@@ -56,8 +57,6 @@ pub enum Asked {
     Rows(Test, Arc<Output>),
     /// A call: see `bind::volatile`.
     Draw(Scalar),
-    /// One that is made once for an execution.
-    Once(Scalar),
 }
 
 /// What is made of a subquery's rows.
@@ -78,9 +77,9 @@ impl Subquery {
     /// The expression that it evaluates on the present row.
     pub fn operand(&self) -> Option<&Scalar> {
         match &self.asked {
-            Asked::Rows(Test::Quantified { operand, .. }, _)
-            | Asked::Draw(operand)
-            | Asked::Once(operand) => Some(operand),
+            Asked::Rows(Test::Quantified { operand, .. }, _) | Asked::Draw(operand) => {
+                Some(operand)
+            }
             Asked::Rows(..) => None,
         }
     }
@@ -93,7 +92,7 @@ impl Subquery {
     pub fn query(&self) -> Option<(&Test, &Output)> {
         match &self.asked {
             Asked::Rows(test, output) => Some((test, output)),
-            Asked::Draw(_) | Asked::Once(_) => None,
+            Asked::Draw(_) => None,
         }
     }
 }
@@ -101,17 +100,15 @@ impl Subquery {
 impl Value {
     pub fn new(scalar: Scalar, subqueries: Vec<Subquery>) -> Value {
         let (mut reads, mut work) = (Vec::new(), super::cost::of_expression(&scalar));
+        let mut acts = has_acting_call(&scalar);
         scalar.collect_columns(&mut reads);
         for subquery in &subqueries {
             if let Some((_, output)) = subquery.query() {
                 reads.extend(&output.reads);
-            }
-            if let Asked::Draw(Scalar::Call { function, .. }) = &subquery.asked
-                && super::bind::is_made_between_attempts(function)
-            {
-                work += super::cost::BETWEEN_ATTEMPTS;
+                acts |= output.acts && !output.reads.is_empty();
             }
             if let Some(operand) = subquery.operand() {
+                acts |= has_acting_call(operand);
                 operand.collect_columns(&mut reads);
                 work += super::cost::of_expression(operand);
             }
@@ -120,7 +117,7 @@ impl Value {
         reads.sort_unstable();
         reads.dedup();
         Value {
-            acts: !super::stages::sites_of(&scalar).is_empty(),
+            acts,
             scalar,
             subqueries,
             reads,
@@ -197,6 +194,12 @@ impl Value {
     pub fn moved(&self, columns: &[Slot], part: &[Slot]) -> Value {
         let place = |slot| columns.iter().position(|it| *it == slot);
         self.with_slots(|slot| Some(Scalar::Column(part[place(slot)?])))
+    }
+
+    /// All that is evaluated on the present row. The guards of its subqueries are parts of these.
+    pub fn scalars(&self) -> impl Iterator<Item = &Scalar> {
+        let operands = self.subqueries.iter().filter_map(Subquery::operand);
+        operands.chain([&self.scalar])
     }
 
     /// Its subqueries but for the draws.

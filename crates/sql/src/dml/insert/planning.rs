@@ -106,9 +106,9 @@ pub fn plan(
                 declare_by_sources(planner, query, declared);
                 declare_selected(query, &table, (&columns, explicit), declared);
                 let mut analyzed = planner.query(query, declared)?;
-                if crate::query::in_order::calls_volatile_routine(&analyzed.plan) {
+                if crate::query::in_order::calls_volatile_routine(analyzed.row_plans.bound()) {
                     analyzed.takes_turns = crate::query::in_order::can_take_turns(&analyzed.plan);
-                    analyzed.is_read_in_part = analyzed.takes_turns;
+                    analyzed.turns = Some(usize::MAX);
                 }
                 check_width(&mut columns, analyzed.columns.len(), explicit, &target)?;
                 let to = Destination {

@@ -1,19 +1,20 @@
 //! Expressions, and the subqueries in them.
 
 use super::guards::guarded;
-use super::volatile::{is_acting_routine, is_draw};
+use super::joins::for_existence;
+use super::volatile::is_draw;
 use super::{Bound, Computed};
 use crate::arrow_bridge::sql_type_of;
 use crate::direct::{Scalar, comparison_of};
 use crate::functions::Volatility;
 use crate::functions::comparison::Comparison;
-use crate::query::in_order::{is_repeatable, reads_settings};
+use crate::query::in_order::{ONCE, is_repeatable, reads_settings};
 use crate::query::routine_bodies::BodyCall;
 use crate::query::term_order::Risk;
 use crate::query::{FunctionUdf, grouping, series};
+use crate::rows::calls::{acts, has_acting_call};
 use crate::rows::optimize::Demand;
 use crate::rows::planner::{Origin, Planned, Planner, Scope};
-use crate::rows::stages;
 use crate::rows::value::{Asked, Slot, Subquery, Test, Value};
 use datafusion::logical_expr::expr::SetQuantifier;
 use datafusion::logical_expr::{Expr, ExprSchemable, Operator};
@@ -56,18 +57,16 @@ impl Planner<'_> {
         scope: &Scope,
         computed: &mut Computed,
     ) -> Planned<Slot> {
-        let calls = self.made.acting_draws.len();
-        let value = self.value(expr, scope)?;
+        let mut value = self.value(expr, scope)?;
         if let Scalar::Column(slot) = value.scalar
             && scope.1.contains(&slot)
         {
             return Ok(slot);
         }
         let slot = self.slot(type_of(expr, scope)?, Origin::Computed);
+        // It is computed even if nothing reads it, also where only a subquery that runs once has the call.
+        value.acts = value.acts || value.queries().any(|(_, query)| query.acts);
         self.made.acting.extend(value.acts.then_some(slot));
-        if self.draws_routines && self.made.acting_draws.len() > calls {
-            self.made.always_computed.push(slot);
-        }
         computed.push((slot, Arc::new(value)));
         Ok(slot)
     }
@@ -112,10 +111,14 @@ impl Planner<'_> {
             Scalar::Call { function, .. } if function.name == series::NAME => {
                 !std::ptr::eq(part, &scalar)
             }
-            Scalar::Call { function, .. } if stages::acts(function) => {
+            Scalar::Call { function, .. } if acts(function) => {
                 self.made.calls_routines |= function.callee.is_some();
                 self.made.sites.insert(Arc::as_ptr(function).addr());
                 false
+            }
+            // A pulled row keeps its value for all copies.
+            Scalar::Call { function, .. } if function.name == ONCE && function.callee.is_none() => {
+                !has_acting_call(part)
             }
             Scalar::Call { function, .. } if function.volatility == Volatility::Volatile => true,
             Scalar::Call { function, .. } if function.waits() => {
@@ -175,6 +178,11 @@ impl Planner<'_> {
             parts.subqueries.push(subquery);
             return Ok(Some(value));
         }
+        if let Some(set) = self.kept_set(expr, scope)? {
+            let value = Scalar::Column(set.slot);
+            parts.subqueries.push(set);
+            return Ok(Some(value));
+        }
         let (query, test, negated) = match expr {
             Expr::Placeholder(parameter) => return self.argument(&parameter.id),
             Expr::Column(column) => {
@@ -193,13 +201,10 @@ impl Planner<'_> {
             }
             Expr::ScalarFunction(call) => {
                 let is_identity = match FunctionUdf::of(&call.func).map(|it| &it.function) {
-                    Some(function)
-                        if is_draw(function)
-                            || self.draws_routines && is_acting_routine(function) =>
-                    {
+                    Some(function) if is_draw(function) => {
                         let arguments = call.args.iter().map(|it| self.compile(it, scope, parts));
                         let arguments = arguments.collect::<Planned<_>>()?;
-                        let draw = self.draw(function, arguments, type_of(expr, scope)?, scope)?;
+                        let draw = self.draw(function, arguments, type_of(expr, scope)?);
                         let value = Scalar::Column(draw.slot);
                         parts.subqueries.push(draw);
                         return Ok(Some(value));
@@ -249,7 +254,8 @@ impl Planner<'_> {
         Ok(Some(result))
     }
 
-    fn subquery(&mut self, (relation, mut columns): Bound, test: Test) -> Planned<Subquery> {
+    pub(super) fn subquery(&mut self, bound: Bound, test: Test) -> Planned<Subquery> {
+        let (mut relation, mut columns) = bound;
         let mut demand = Demand {
             loops: if relation.reads.is_empty() {
                 1.0
@@ -261,6 +267,9 @@ impl Planner<'_> {
         if let Test::Exists = test {
             demand.rows = 1.0;
             columns.clear();
+            if relation.acts {
+                relation = for_existence(relation);
+            }
         }
         let sql_type = match test {
             Test::Single => self.made.types[columns[0]].clone(),

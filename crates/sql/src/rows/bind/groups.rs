@@ -2,9 +2,12 @@
 
 use super::expressions::type_of;
 use super::{Bound, Computed};
+use crate::direct::Scalar;
 use crate::functions::aggregates::{self, RowAggregate};
 use crate::rows::plan::{Aggregate, FrameEnd, GroupingSets, Order, Step, Window, WindowFunction};
 use crate::rows::planner::{Origin, Planned, Planner, Scope};
+use crate::rows::relation::Relation;
+use crate::rows::value::Value;
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{
     self as logical, Expr, GroupingSet, WindowFrameBound, WindowFrameUnits,
@@ -28,15 +31,7 @@ impl Planner<'_> {
             .iter()
             .map(|it| self.aggregate(it, &scope))
             .collect::<Planned<_>>()?;
-        // Calls get a step of their own, which a stage can have.
-        let mut calls = Vec::new();
-        for it in aggregates.iter_mut().filter(|it| it.filter.is_none()) {
-            calls.extend(
-                it.inputs
-                    .extract_if(.., |(_, it)| it.acts || it.scalar.waits()),
-            );
-        }
-        let mut input = self.over(input, Step::Compute(calls));
+        let mut input = self.with_calls_apart(input, &mut aggregates);
         if let ([], [only]) = (&keys[..], &aggregates[..]) {
             input = self.with_extreme_parts(input, only);
         }
@@ -89,7 +84,41 @@ impl Planner<'_> {
                 }
             }
         }
+        let input = self.with_calls_apart(input, &mut all.aggregates);
         Ok((self.over(input, Step::GroupingSets(Arc::new(all))), columns))
+    }
+
+    /// Calls get steps of their own below a grouping, which can be pulled: first those of filters, then those of arguments.
+    fn with_calls_apart(&mut self, input: Relation, aggregates: &mut [Aggregate]) -> Relation {
+        let calls_routines = self.made.calls_routines;
+        let has_calls = |it: &Value| {
+            it.acts || it.scalar.waits() || calls_routines && !it.subqueries.is_empty()
+        };
+        let (mut filters, mut arguments) = (Vec::new(), Vec::new());
+        for aggregate in aggregates {
+            let own: Computed = (aggregate.inputs)
+                .extract_if(.., |(_, it)| has_calls(it))
+                .collect();
+            let filter = (aggregate.filter).take_if(|it| has_calls(it) || !own.is_empty());
+            let Some(filter) = filter else {
+                arguments.extend(own);
+                continue;
+            };
+            let is_taken = self.slot(SqlType::Bool, Origin::Computed);
+            filters.push((is_taken, Arc::new(filter)));
+            aggregate.filter = Some(Value::new(Scalar::Column(is_taken), Vec::new()));
+            arguments.extend(own.into_iter().map(|(slot, value)| {
+                let taken = Scalar::Case {
+                    operand: None,
+                    blank_padded: false,
+                    branches: vec![(Scalar::Column(is_taken), value.scalar.clone())],
+                    otherwise: None,
+                };
+                (slot, Arc::new(super::guarded(taken, &value.subqueries)))
+            }));
+        }
+        let filtered = self.over(input, Step::Compute(filters));
+        self.over(filtered, Step::Compute(arguments))
     }
 
     fn aggregate(&mut self, expr: &Expr, scope: &Scope) -> Planned<Aggregate> {

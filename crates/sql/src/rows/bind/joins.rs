@@ -50,13 +50,12 @@ impl Planner<'_> {
             true => Join::around(input),
             false => Join::of(input),
         };
-        let (mut volatile, draws) = (Vec::new(), self.made.unlimited_draws.len());
+        let mut volatile = Vec::new();
         for term in terms {
             match term {
                 Expr::Exists(it) if may_repeat && !it.negated => {
-                    let bound =
-                        self.without_acts(|own| own.inside(&it.subquery.subquery, &scope))?;
-                    match self.is_volatile(&bound.0) {
+                    let bound = self.inside(&it.subquery.subquery, &scope)?;
+                    match self.is_volatile(&bound.0) || bound.0.acts {
                         true => volatile.push(self.exists(bound, false)?),
                         false => self.semi_join(&mut join, bound.0)?,
                     }
@@ -69,20 +68,13 @@ impl Planner<'_> {
                         && has_plain_equality(&it.subquery.subquery) =>
                 {
                     let operand = self.scalar(&it.expr, &scope)?;
-                    let bound =
-                        self.without_acts(|own| own.inside(&it.subquery.subquery, &scope))?;
+                    let bound = self.inside(&it.subquery.subquery, &scope)?;
                     self.join_values(&mut join, operand, bound)?;
                 }
                 _ => join
                     .conditions
                     .extend(self.conditions(Some(term), &scope, &mut volatile)?),
             }
-        }
-        self.require_guessable(first)?;
-        // PostgreSQL would test it as soon as the tables that it reads are joined.
-        let acts = self.made.unlimited_draws.len() > draws || volatile.iter().any(|it| it.acts);
-        if join.members.len() > 1 && acts {
-            return Err(REPEATED);
         }
         let rows = self.over(self.since(first, Kind::Join(join)), Step::Filter(volatile));
         // This may be the condition of a join, whose side must not draw again for each outer row.
@@ -94,7 +86,7 @@ impl Planner<'_> {
 
     /// Adds the condition that the operand is among these values.
     fn join_values(&mut self, join: &mut Join, operand: Scalar, mut values: Bound) -> Planned<()> {
-        if self.is_volatile(&values.0) {
+        if self.is_volatile(&values.0) || values.0.acts {
             if !values.0.reads.is_empty() {
                 return Err(REPEATED);
             }
@@ -152,12 +144,6 @@ impl Planner<'_> {
         {
             let first = self.next_slot();
             let written = self.value(&term, scope)?;
-            // The test of ON TRUE would stand between the steps of a stage.
-            if !self.made.sites.is_empty()
-                && matches!(written.scalar, Scalar::Constant(Datum::Bool(true)))
-            {
-                continue;
-            }
             if written.acts || self.draws_since(first) {
                 volatile.push(Arc::new(written));
                 continue;
@@ -208,6 +194,9 @@ impl Planner<'_> {
             return self.full_join(first, join, [(left, left_scope.1), (right, right_columns)]);
         }
         if let JoinType::LeftSemi | JoinType::LeftAnti = join.join_type {
+            if right.acts {
+                return Err(REPEATED);
+            }
             let right_scope = (Arc::clone(join.right.schema()), right_columns);
             let same = self.same_rows(join, &left_scope, &right_scope)?;
             let mut all = Join::of(left);
@@ -230,14 +219,10 @@ impl Planner<'_> {
                 first,
                 Kind::Join(self.joined(left, right, Vec::new(), false)),
             );
-            return self.without_acts(|it| it.meeting(first, pairs, on, scope));
+            return self.meeting(first, pairs, on, scope);
         }
         let mut volatile = Vec::new();
-        let conditions =
-            self.without_acts(|it| it.conditions(join.filter.as_ref(), &scope, &mut volatile))?;
-        if join.join_type == JoinType::Inner && join.filter.is_some() {
-            self.require_guessable(first)?;
-        }
+        let conditions = self.conditions(join.filter.as_ref(), &scope, &mut volatile)?;
         let all = match (join.join_type, &join.on[..]) {
             (JoinType::Inner, []) => self.joined(left, right, conditions, false),
             _ if !volatile.is_empty() => return Err(REPEATED),
@@ -343,7 +328,7 @@ pub(super) fn restricted(relation: Relation, conditions: Conditions) -> (Relatio
 }
 
 /// Without the last steps that make no difference to whether there is a row.
-fn for_existence(relation: Relation) -> Relation {
+pub(super) fn for_existence(relation: Relation) -> Relation {
     match relation.kind {
         Kind::Step(Step::Compute(_) | Step::Distinct(_), input) | Kind::Ordered(_, input) => {
             for_existence(*input)

@@ -13,10 +13,11 @@ mod sources;
 mod unions;
 mod volatile;
 
+use super::calls::has_acting_call;
 use super::plan::{Limit, Order, Step};
 use super::planner::{Origin, Planned, Planner, Scope, TOO_LARGE};
 use super::relation::{Join, Kind, Relation};
-use super::value::{Computed, Slot};
+use super::value::{Computed, Slot, Value};
 use crate::direct::Scalar;
 use crate::query::text_order::ordered_value;
 use crate::query::{barrier, limit, nested};
@@ -24,7 +25,7 @@ use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, SortExpr};
 pub(super) use guards::guarded;
 use std::sync::Arc;
 use types::SqlType;
-pub(super) use volatile::{REPEATED, UNLIMITED_LOCKS, is_made_between_attempts};
+pub(super) use volatile::REPEATED;
 
 /// Bounds the depth of the stack, the time for planning, and what an execution allocates.
 const MAX_STEPS: usize = 400;
@@ -95,7 +96,9 @@ impl Planner<'_> {
                 Ok((self.sort(input, &sort.expr, &scope)?.0, scope.1))
             }
             LogicalPlan::Limit(limit) => {
+                self.made.limits += 1;
                 let (input, scope) = self.scoped(&limit.input)?;
+                self.made.limits -= 1;
                 let counts = [limit.skip.as_deref(), limit.fetch.as_deref()];
                 Ok((self.limit(input, counts, None, &scope)?, scope.1))
             }
@@ -152,9 +155,6 @@ impl Planner<'_> {
         };
         let [skip, fetch] = counts.map(|it| it.map(&mut count).transpose());
         let (skip, fetch) = (skip?, fetch?);
-        if fetch.is_some() {
-            (self.made.unlimited_draws).retain(|slot| !input.slots.contains(slot));
-        }
         let limit = Limit {
             skip,
             fetch,
@@ -220,16 +220,22 @@ impl Planner<'_> {
         let mut computed = Vec::new();
         let mut order = self.order_of(keys, scope, &mut computed)?;
         // The select list would lie below the keys, and so below the sort.
-        if input.acts && !computed.is_empty() {
+        let acts = |(_, it): &(Slot, Arc<Value>)| it.acts;
+        let list_acts =
+            matches!(&input.kind, Kind::Step(Step::Compute(list), _) if list.iter().any(acts));
+        if list_acts && !computed.is_empty() {
             return Err(REPEATED);
         }
         let input = self.over(input, Step::Compute(computed));
         let (input, later) = match input.kind {
             Kind::Step(Step::Compute(values), below) => {
                 order.retain_mut(|key| self.fold_key(key, &values, &below));
-                let (before, later) = values
-                    .into_iter()
-                    .partition(|(slot, _)| order.iter().any(|key| key.slot == *slot));
+                // PostgreSQL does not look into subqueries for calls that must follow the sort.
+                let calls = |(_, it): &(Slot, Arc<Value>)| it.scalars().any(has_acting_call);
+                let is_early = self.made.limits == 0 && !values.iter().any(calls);
+                let (before, later) = values.into_iter().partition(|(slot, value)| {
+                    is_early && value.acts || order.iter().any(|key| key.slot == *slot)
+                });
                 (self.over(*below, Step::Compute(before)), later)
             }
             _ => (input, Vec::new()),

@@ -10,24 +10,23 @@
 //!
 //! Other places are refused. A subquery that locks rows for each outer row ([`locking_calls`]) is a draw too.
 //!
-//! So is an advisory lock, if it lies under a LIMIT or in a query without FROM, as in job queues. It is taken between attempts (decision 91).
-//!
-//! Calls of volatile routines and sequences stay in their expressions, for [`crate::rows::stages`]. Where the plan has no stages, those of
-//! routines are draws as advisory locks are (decision 92). A set in FROM whose arguments read no row is then called once, when its rows are
-//! first needed. So it is not volatile for those who read them, as in PostgreSQL, and may stand anywhere.
+//! Calls that [act](crate::rows::calls::acts) stay in their expressions, and the optimiser moves nothing across them that would change
+//! for which rows they are made. That can be too strict for a view that joins a set function. PostgreSQL calls a function in FROM whose
+//! arguments read no row once, when its rows are first needed. So where a query is refused, it is bound again with such sets as
+//! subqueries that run once, and may stand anywhere.
 
 use super::Bound;
 use super::sources::{in_memory, of_kept};
 use crate::direct::Scalar;
-use crate::direct::implication::is_written_alike;
 use crate::functions::{ScalarFunction, Volatility};
+use crate::query::nested::contains_subquery;
 use crate::query::{FunctionUdf, in_order, locking_calls};
+use crate::rows::calls::acts;
 use crate::rows::optimize::Demand;
 use crate::rows::plan::{Output, Source, Step};
 use crate::rows::planner::{Origin, Planned, Planner, Scope};
-use crate::rows::relation::{Kind, Relation};
-use crate::rows::stages;
-use crate::rows::value::{Asked, Slot, Subquery};
+use crate::rows::relation::{Join, Kind, Relation};
+use crate::rows::value::{Asked, Slot, Subquery, Test};
 use datafusion::logical_expr::Expr;
 use std::sync::Arc;
 use types::SqlType;
@@ -46,12 +45,9 @@ const WITHOUT_EFFECTS: [&str; 7] = [
 pub const REPEATED: &str =
     "a volatile call in a place that may run more or less often than it is written";
 
-pub const UNLIMITED_LOCKS: &str = "advisory locks that no LIMIT bounds";
-
 pub(super) fn is_draw(function: &ScalarFunction) -> bool {
     match &function.callee {
         Some(callee) => locking_calls::is_one(callee),
-        None if function.is_advisory() => true,
         None => {
             function.volatility == Volatility::Volatile
                 && !function.waits()
@@ -60,74 +56,54 @@ pub(super) fn is_draw(function: &ScalarFunction) -> bool {
     }
 }
 
-/// Whether it is a volatile routine that only its session can run.
-pub(super) fn is_acting_routine(function: &ScalarFunction) -> bool {
-    stages::acts(function)
-        && (function.callee.as_ref()).is_some_and(|it| !locking_calls::is_one(it))
-}
-
-/// Of a draw: whether no attempt can make it.
-pub fn is_made_between_attempts(function: &ScalarFunction) -> bool {
-    function.is_advisory() || is_acting_routine(function)
-}
-
 impl Planner<'_> {
-    /// A call that is taken out of its expression. `scope`: of that expression.
+    /// A call that is taken out of its expression.
     pub(super) fn draw(
         &mut self,
         function: &Arc<ScalarFunction>,
         arguments: Vec<Scalar>,
         returns: SqlType,
-        scope: &Scope,
-    ) -> Planned<Subquery> {
-        let reads_row =
-            |it: &Scalar| matches!(it, Scalar::Column(slot) if *slot >= self.params.len());
-        let is_fixed = |it: &Scalar| !it.is_volatile() && !it.any(&mut |part| reads_row(part));
-        let is_table = is_acting_routine(function)
-            && (function.callee.as_ref()).is_some_and(|it| it.routine.returns_set)
-            && scope.1.is_empty()
-            && arguments.iter().all(is_fixed);
-        let call = Scalar::Call {
-            function: Arc::clone(function),
-            integers: None,
-            arguments,
-        };
-        let (slot, site) = (
-            self.slot(returns, Origin::Computed),
-            Arc::as_ptr(function).addr(),
-        );
-        // The binder's copies of an operand must be one call.
-        if is_table {
-            // The optimiser orders several as it likes, so they must be alike, as those of one view are.
-            let drawn = &mut self.made.drawn_sets;
-            let is_alike = drawn.values().all(|it| is_written_alike(it, &call));
-            if !is_alike || drawn.insert(site, call.clone()).is_some() {
-                return Err(REPEATED);
-            }
-        } else if is_made_between_attempts(function) {
-            if !self.made.acting_draws.insert(site) {
-                return Err(REPEATED);
-            } else if !scope.1.is_empty() || !self.made.scopes.is_empty() {
-                self.made.unlimited_draws.push(slot);
-                if !matches!(self.made.types[slot], SqlType::Bool | SqlType::Void) {
-                    self.made.unguessed_draws.push(slot);
-                }
-            }
-        } else if function.callee.is_some() {
+    ) -> Subquery {
+        let slot = self.slot(returns, Origin::Computed);
+        if function.callee.is_some() {
             self.made.calls_routines = true;
             self.made.locking.push(slot);
         }
-        self.made.volatile.extend((!is_table).then_some(slot));
-        Ok(Subquery {
+        self.made.volatile.push(slot);
+        Subquery {
             slot,
-            asked: if is_table {
-                Asked::Once(call)
-            } else {
-                Asked::Draw(call)
-            },
+            asked: Asked::Draw(Scalar::Call {
+                function: Arc::clone(function),
+                integers: None,
+                arguments,
+            }),
             pair_work: 0.0,
             guards: Vec::new(),
-        })
+        }
+    }
+
+    /// The call as a subquery that runs once, if it is such a set: see the module.
+    pub(super) fn kept_set(&mut self, call: &Expr, scope: &Scope) -> Planned<Option<Subquery>> {
+        let is_fixed =
+            |it: &Expr| !it.is_volatile() && !it.contains_outer() && !contains_subquery(it);
+        let is_set = |it: &FunctionUdf| {
+            let callee = it.function.callee.as_ref();
+            acts(&it.function) && callee.is_some_and(|it| it.routine.returns_set)
+        };
+        if !self.keeps_sets
+            || !scope.1.is_empty()
+            || !matches!(call, Expr::ScalarFunction(call)
+                if FunctionUdf::of(&call.func).is_some_and(is_set) && call.args.iter().all(is_fixed))
+        {
+            return Ok(None);
+        }
+        let row = self.since(self.next_slot(), Kind::Join(Join::default()));
+        self.keeps_sets = false;
+        let set = self.project(row, std::slice::from_ref(call), scope);
+        self.keeps_sets = true;
+        let (rows, columns) = set?;
+        let acts = false;
+        (self.subquery((Relation { acts, ..rows }, columns), Test::Single)).map(Some)
     }
 
     /// Whether it may have other rows when it runs again.
@@ -140,15 +116,6 @@ impl Planner<'_> {
         self.made.volatile.last().is_some_and(|slot| *slot >= first)
     }
 
-    /// Of a condition on the slots from `first` on. If it rejects many rows, a LIMIT above does not bound the calls below, and each
-    /// of those that cannot be guessed takes an attempt.
-    pub(super) fn require_guessable(&self, first: Slot) -> Planned<()> {
-        let mut unguessed = self.made.unguessed_draws.iter();
-        let is_unbounded =
-            unguessed.any(|it| *it >= first && self.made.unlimited_draws.contains(it));
-        (!is_unbounded).then_some(()).ok_or(REPEATED)
-    }
-
     /// Binds what the optimiser may run more or less often than it is written.
     pub(super) fn repeatable<T>(
         &mut self,
@@ -159,15 +126,16 @@ impl Planner<'_> {
         (!self.draws_since(first)).then_some(bound).ok_or(REPEATED)
     }
 
-    /// Binds a place in which no call may act, nor take an advisory lock unless a LIMIT within bounds it.
+    /// Binds a place in which no call may act.
     pub(super) fn without_acts<T>(
         &mut self,
         bind: impl FnOnce(&mut Self) -> Planned<T>,
     ) -> Planned<T> {
-        let calls = |it: &Self| (it.made.sites.len(), it.made.unlimited_draws.len());
-        let before = calls(self);
+        let before = self.made.sites.len();
         let bound = bind(self)?;
-        (calls(self) == before).then_some(bound).ok_or(REPEATED)
+        (self.made.sites.len() == before)
+            .then_some(bound)
+            .ok_or(REPEATED)
     }
 
     /// A subquery in FROM makes its calls before its rows are sorted: no order passes a filter above calls.
@@ -197,10 +165,6 @@ impl Planner<'_> {
 
     /// The plan of a relation that reads nothing from outside, and that the caller will run only once.
     pub(super) fn run_once(&mut self, bound: Bound, demand: Demand<'_>) -> Planned<Arc<Output>> {
-        // All its rows are made, however few its reader takes.
-        if has_any(&bound.0, &self.made.unlimited_draws) {
-            return Err(UNLIMITED_LOCKS);
-        }
         let own = bound.0.slots.clone();
         let output = self.output(bound, demand)?;
         self.made.volatile.retain(|slot| !own.contains(slot));

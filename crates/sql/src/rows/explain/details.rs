@@ -112,7 +112,7 @@ impl Tree<'_> {
     fn text(&mut self, value: &Value, shown: &mut PlanNode) -> String {
         for subquery in &value.subqueries {
             let name = match &subquery.asked {
-                Asked::Draw(call) | Asked::Once(call) => self.names.text(call),
+                Asked::Draw(call) => self.names.text(call),
                 Asked::Rows(test, output) => match (test, self.subplan(output, shown)) {
                     (Test::Single, role) => format!("({role})"),
                     (Test::Exists, role) => format!("EXISTS({role})"),

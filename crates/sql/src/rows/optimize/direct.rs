@@ -37,7 +37,7 @@ pub async fn estimate_scan(
         .clone()
         .map(|at| Origin::Table(Arc::clone(&statistics), at));
     let planner = Planner {
-        draws_routines: false,
+        keeps_sets: false,
         ctx,
         params,
         statistics: &[],

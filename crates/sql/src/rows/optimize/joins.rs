@@ -67,9 +67,8 @@ impl Planner<'_> {
             many if many.len() > Set::BITS as usize => return None,
             _ => {}
         }
-        // A sort would come before the calls of a LATERAL query.
-        let calls_late = |it: &Relation| it.acts && !it.reads.is_empty();
-        if !demand.order.is_empty() && join.members.iter().any(|it| calls_late(&it.relation)) {
+        // Only a LIMIT is a reason to make them in another order than that of the table.
+        if !demand.order.is_empty() && !demand.rows.is_finite() && calls_late(join) {
             return None;
         }
         let mut search = Search::new(join, own, conditions);
@@ -244,7 +243,8 @@ impl Planner<'_> {
             return None;
         }
         // Only an index has the order of a key that is not computed yet.
-        let may_sort = !demand.order.is_empty() && demand.order.iter().all(is_own);
+        let may_sort =
+            !demand.order.is_empty() && demand.order.iter().all(is_own) && !calls_late(search.join);
         let conditions = search.named(&search.due(search.start.members, member));
         let mut plan = |rows| match may_sort {
             true => self.sorted(relation, &conditions, Demand { rows, ..demand }),
@@ -333,7 +333,14 @@ impl<'a> Search<'a> {
         let acts = |at: &usize| {
             join.members[*at].relation.acts && optional[*at].is_none() && needs[*at] == 0
         };
-        if let Some(at) = (0..needs.len()).find(acts) {
+        let leader = (0..needs.len()).find(acts);
+        // Those of the other members are made in their written order.
+        let mut earlier: Set = 0;
+        for at in (0..needs.len()).filter(|at| join.members[*at].relation.acts) {
+            needs[at] |= if leader == Some(at) { 0 } else { earlier };
+            earlier |= 1 << at;
+        }
+        if let Some(at) = leader {
             let own: Set = 1 << at;
             let mut read = conditions.iter().map(|it| setting(&it.reads));
             if at == 0 || read.any(|it| it & own != 0 && it != own) {
@@ -375,6 +382,12 @@ impl<'a> Search<'a> {
             .map(|at| Arc::clone(&self.conditions[*at].0))
             .collect()
     }
+}
+
+/// Whether it has a LATERAL query whose calls act. They come before a sort.
+fn calls_late(join: &Join) -> bool {
+    let mut relations = join.members.iter().map(|it| &it.relation);
+    relations.any(|it| it.acts && !it.reads.is_empty())
 }
 
 /// Makes `a = 1 AND b = 1` of `a = 1 AND a = b`, so that either member can come first.

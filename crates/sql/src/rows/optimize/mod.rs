@@ -148,7 +148,7 @@ impl Planner<'_> {
         conditions: &[Arc<Value>],
         demand: Demand<'_>,
     ) -> Option<Node> {
-        // A stage runs once.
+        // Its calls are made once.
         if relation.acts
             && demand.loops > 1.0
             && demand.order.is_empty()
@@ -337,7 +337,8 @@ impl Planner<'_> {
                 sort(input, all, 0)
             });
         let (mut nodes, mut groups) = (vec![natural, whole], 1.0);
-        for presorted in (1..demand.order.len()).filter(|_| demand.rows.is_finite()) {
+        let may_presort = demand.rows.is_finite() && !relation.acts;
+        for presorted in (1..demand.order.len()).filter(|_| may_presort) {
             let by_first = Demand {
                 order: &demand.order[..presorted],
                 rows: demand.rows + 1.0,

@@ -47,7 +47,20 @@ impl Planner<'_> {
                 estimate.rows *= elements.fold(1.0, f64::max);
                 node.then(step.clone(), estimate.each(cost::PASS))
             }
-            // Calls come before a sort: see also `Planner::fenced`.
+            // A LIMIT ends the calls of a WHERE, as it does in PostgreSQL where an index has the order. Job queues rely on that.
+            Step::Filter(calls)
+                if calls.iter().any(|it| it.acts)
+                    && !demand.order.is_empty()
+                    && demand.rows.is_finite() =>
+            {
+                let before = self.before(calls, relation, demand);
+                let node = match demand.order.iter().all(|it| input.slots.contains(&it.slot)) {
+                    true => self.sorted(input, &below, before)?,
+                    false => self.best(input, &below, before)?,
+                };
+                self.filtered(node, calls.clone(), relation)
+            }
+            // Other calls come before a sort: see also `Planner::fenced`.
             Step::Filter(_) if relation.acts && !demand.order.is_empty() => return None,
             Step::Filter(volatile) => {
                 let node = self.best(input, &below, self.before(volatile, relation, demand))?;

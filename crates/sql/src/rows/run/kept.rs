@@ -6,10 +6,10 @@ use crate::rows::plan::Node;
 use crate::rows::value::Slot;
 use rustc_hash::{FxHashMap, FxHasher};
 use smallvec::SmallVec;
-use std::cell::Cell;
 use std::hash::{Hash, Hasher};
-use std::rc::Rc;
-use types::Datum;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use types::{Datum, SqlType};
 
 /// How many times its rows the loops of a lazy hash table read before it is made.
 const LAZY_PASSES: f64 = 2.0;
@@ -24,12 +24,26 @@ pub struct Rows {
     values: Vec<Datum>,
     /// What counts for them, and the execution's sum that has it.
     pub bytes: usize,
-    held: Option<Rc<Cell<usize>>>,
+    held: Option<Held>,
 }
 
 pub struct Table {
     pub rows: Rows,
     index: HashIndex,
+}
+
+/// The bytes of an execution's rows. One thread uses it at a time.
+#[derive(Clone, Default)]
+pub struct Held(Arc<AtomicUsize>);
+
+impl Held {
+    pub fn get(&self) -> usize {
+        self.0.load(Relaxed)
+    }
+
+    pub fn set(&self, bytes: usize) {
+        self.0.store(bytes, Relaxed);
+    }
 }
 
 impl Rows {
@@ -80,6 +94,27 @@ impl Table {
             .flatten()
             .map(|number| *number as usize)
     }
+
+    /// The number of the row that is not distinct from these keys among the slots, or else their hash.
+    #[inline]
+    pub fn find(&self, keys: &[Slot], slots: &[Datum], types: &[SqlType]) -> Result<usize, u64> {
+        let hash = hash_of(keys.iter().map(|key| &slots[*key]));
+        let is_same = |number: &usize| are_same(keys, self.rows.get(*number), slots, types);
+        self.numbers(hash).find(is_same).ok_or(hash)
+    }
+
+    /// The row that is added next has this hash.
+    pub fn note_next(&mut self, hash: u64) {
+        let number = self.rows.count as u32;
+        self.index.entry(hash).or_default().push(number);
+    }
+}
+
+/// Whether these keys among the slots are not distinct from the values.
+#[inline]
+pub fn are_same(keys: &[Slot], values: &[Datum], slots: &[Datum], types: &[SqlType]) -> bool {
+    let mut pairs = keys.iter().zip(values);
+    pairs.all(|(key, value)| slots[*key].compare_typed(value, &types[*key]).is_eq())
 }
 
 /// The same for values that are equal as any type: blanks at the end do not count.
@@ -104,33 +139,21 @@ impl<'e> Execution<'e> {
 
     /// Counts bytes for as long as these rows are there.
     pub(super) fn hold_with(&mut self, rows: &mut Rows, bytes: usize) -> Flow {
-        rows.held.get_or_insert_with(|| Rc::clone(&self.held));
+        rows.held.get_or_insert_with(|| self.held.clone());
         rows.bytes += bytes;
         self.hold(bytes)
     }
 
     fn add(&mut self, table: &mut Table, hash: u64, slots: &[Slot]) -> Flow {
-        table
-            .index
-            .entry(hash)
-            .or_default()
-            .push(table.rows.count as u32);
+        table.note_next(hash);
         self.keep(&mut table.rows, slots)
     }
 
     /// The number of the row that is not distinct from these slots, and whether it is new.
     pub(super) fn find_or_add(&mut self, table: &mut Table, slots: &[Slot]) -> Flow<(usize, bool)> {
-        let hash = hash_of(self.values(slots));
-        let is_same = |number: &usize| {
-            slots
-                .iter()
-                .zip(table.rows.get(*number))
-                .all(|(slot, value)| self.has(*slot, value))
-        };
-        let found = table.numbers(hash).find(is_same);
-        match found {
-            Some(number) => Ok((number, false)),
-            None => self
+        match table.find(slots, &self.slots, self.types) {
+            Ok(number) => Ok((number, false)),
+            Err(hash) => self
                 .add(table, hash, slots)
                 .map(|()| (table.rows.count - 1, true)),
         }
@@ -175,14 +198,14 @@ impl<'e> Execution<'e> {
         consumer: Consumer<'_, 'e>,
     ) -> Flow {
         let table = match &self.states[node.id] {
-            State::Table(table) => Rc::clone(table),
+            State::Table(table) => Arc::clone(table),
             _ => {
                 let mut table = Table::new(node.slots.len());
                 self.run(input, &mut |it| {
                     it.add(&mut table, it.hash(keys)?, &node.slots)
                 })?;
-                let table = Rc::new(table);
-                self.states[node.id] = State::Table(Rc::clone(&table));
+                let table = Arc::new(table);
+                self.states[node.id] = State::Table(Arc::clone(&table));
                 table
             }
         };

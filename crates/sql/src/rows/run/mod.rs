@@ -1,7 +1,7 @@
 //! One attempt at running a plan.
 //!
 //! A node sets its slots and calls its consumer, row after row. Nothing is copied from node to node, and nothing waits: see
-//! [`reads`].
+//! [`reads`]. Nodes that have to wait are run by [`pull`].
 
 mod cursors;
 mod draws;
@@ -9,12 +9,13 @@ mod groups;
 mod kept;
 mod merge;
 mod nearest;
+mod parts;
+mod pull;
 pub mod reads;
 mod scan;
 mod search;
 mod sort;
 mod sources;
-mod stages;
 mod stopwatch;
 mod values;
 mod windows;
@@ -30,16 +31,15 @@ use crate::explain::Measured;
 use crate::monitor::Use;
 use crate::query::KeptRows;
 use crate::query::catalog_cache::CatalogSource;
-use crate::spool::Spool;
+use crate::response::RowSource;
 pub use draws::Draws;
 pub use kept::{HashIndex, hash_of};
-use kept::{Rows, Table};
+use kept::{Held, Rows, Table};
+pub(super) use pull::pull;
 use reads::Reads;
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
-pub use stages::Staged;
-use std::cell::Cell;
-use std::rc::Rc;
+use std::ops::Range;
 use std::sync::Arc;
 use stopwatch::Stopwatch;
 use types::{Datum, Error, Row, SqlType};
@@ -54,7 +54,7 @@ const CHECK_WORK: f64 = 20.0;
 pub enum Stop {
     /// The consumer of the node with this number has all that it wants.
     Enough(usize),
-    /// Enough reads are waiting to be sent, or calls to be made.
+    /// Reads are waiting to be sent. Of an execution: it has waited too often.
     Waiting,
     TooMuchWork,
     /// DataFusion would have been quicker.
@@ -64,8 +64,8 @@ pub enum Stop {
     BegunInBatches,
     /// It needs all rows of the system catalog with this number, and was given outdated ones.
     Outdated(usize),
-    /// It has come to a stage that has not run.
-    Gathered(Box<stages::Gathered>),
+    /// It needs the rows of the pulled node with this number.
+    Needs(usize),
     Failed(Error),
 }
 
@@ -86,7 +86,7 @@ pub struct Answer {
     pub rows: Vec<Row>,
     pub memory: KeptRows,
     /// In the place of `rows` after calls that act: a large result cannot be left to DataFusion then.
-    pub spool: Option<Box<Spool>>,
+    pub source: Option<RowSource>,
     pub work: f64,
     /// By node, if they were asked for.
     pub measured: Vec<Measured>,
@@ -110,8 +110,8 @@ enum State {
     /// Rows that it was given; at first the state of all nodes.
     Counted(u32),
     /// Its expressions, with their constant parts computed.
-    Folded(Rc<[Scalar]>),
-    Table(Rc<Table>),
+    Folded(Arc<[Scalar]>),
+    Table(Arc<Table>),
     /// The last key that a scan has looked up without a cursor, and its row.
     Found(Vec<u8>, Option<txn::kv::Value>),
 }
@@ -122,14 +122,14 @@ pub struct Execution<'e> {
     catalogs: &'e [CatalogSource],
     reads: &'e mut Reads,
     draws: &'e mut Draws,
-    staged: Option<&'e Staged<'e>>,
+    pulled: Option<&'e parts::Pulled<'e>>,
     slots: Row,
     states: Vec<State>,
     cursors: cursors::Cursors<'e>,
     /// The rows of subqueries and WITH queries that run once, by their first node.
-    results: FxHashMap<usize, Rc<Table>>,
+    results: FxHashMap<usize, Arc<Table>>,
     /// By the recursion's first column.
-    working: FxHashMap<Slot, Rc<Rows>>,
+    working: FxHashMap<Slot, Arc<Rows>>,
     stopwatch: Stopwatch<'e>,
     /// How often each table was scanned in each way.
     scans: SmallVec<[(ObjectId, Use, u64); 4]>,
@@ -137,13 +137,36 @@ pub struct Execution<'e> {
     memory: KeptRows,
     peak_bytes: usize,
     /// Bytes of the rows that are kept now.
-    held: Rc<Cell<usize>>,
+    held: Held,
     max_bytes: usize,
     work: f64,
     next_check: f64,
     limits: Limits,
     /// Work that DataFusion would have had by now for pairs of rows and for copies, beyond what was expected of that.
     spared: f64,
+}
+
+/// What passes from the attempts at one part of a plan to those at the next: these fields of an [`Execution`].
+#[derive(Default)]
+struct Carried {
+    slots: Row,
+    states: Vec<State>,
+    results: FxHashMap<usize, Arc<Table>>,
+    working: FxHashMap<Slot, Arc<Rows>>,
+    memory: KeptRows,
+    peak_bytes: usize,
+    held: Option<Held>,
+    work: f64,
+    spared: f64,
+}
+
+/// How far a LIMIT has come.
+struct Counter {
+    /// The numbers of the rows that it lets through.
+    wanted: Range<usize>,
+    seen: usize,
+    /// Under WITH TIES, of the last of those.
+    last: Row,
 }
 
 /// The work after which an attempt stops.
@@ -162,103 +185,167 @@ impl Limits {
     };
 }
 
-/// The outcome means nothing if `reads` has some waiting afterwards, or `draws` wants calls.
+impl Carried {
+    fn new(plan: &Plan, given: &Given<'_>) -> Carried {
+        let mut slots = Vec::with_capacity(plan.types.len());
+        slots.extend_from_slice(&given.params[..plan.parameters]);
+        slots.resize_with(plan.types.len(), || Datum::Null);
+        Carried {
+            slots,
+            states: vec![State::Counted(0); plan.nodes],
+            memory: given.ctx.large_values.kept_rows(),
+            spared: -plan.output.pair_work,
+            ..Carried::default()
+        }
+    }
+}
+
+impl Counter {
+    fn new(wanted: Range<usize>) -> Counter {
+        let (seen, last) = (0, Row::new());
+        Counter { wanted, seen, last }
+    }
+
+    fn wants_more(&self, limit: &Limit) -> bool {
+        !self.wanted.is_empty() && (self.seen < self.wanted.end || limit.ties.is_some())
+    }
+
+    /// Whether the present row goes on. `None`: nor does a later one.
+    #[inline]
+    fn passes(&mut self, limit: &Limit, slots: &[Datum], types: &[SqlType]) -> Option<bool> {
+        self.seen += 1;
+        if let Some(ties) = &limit.ties {
+            if self.seen == self.wanted.end {
+                self.last.extend(ties.iter().map(|it| slots[*it].clone()));
+            } else if !kept::are_same(ties, &self.last, slots, types) {
+                return None;
+            }
+        }
+        Some(self.seen > self.wanted.start)
+    }
+}
+
+/// The numbers of the rows that it lets through.
+fn range_of(limit: &Limit, slots: &[Datum], ctx: &StatementContext) -> types::Result<Range<usize>> {
+    let [skip, fetch] = [&limit.skip, &limit.fetch].map(|it| {
+        it.as_ref()
+            .map(|it| it.eval(slots, slots, ctx).map(Scalar::Constant))
+            .transpose()
+    });
+    let (skip, fetch) = limits(skip?.as_ref(), fetch?.as_ref(), &[], ctx)?;
+    let first = if limit.gives_skipped { 0 } else { skip };
+    Ok(first..skip.saturating_add(fetch.unwrap_or(usize::MAX)))
+}
+
+/// An attempt at a whole plan that has no calls that act.
 pub fn attempt(
     plan: &Plan,
     given: &Given<'_>,
     reads: &mut Reads,
     draws: &mut Draws,
-    staged: Option<&Staged<'_>>,
     limits: Limits,
 ) -> Flow<Answer> {
-    draws.rewind();
-    let has_acted = draws.has_acted() || staged.is_some_and(Staged::has_acted);
-    let mut slots = Vec::with_capacity(plan.types.len());
-    slots.extend_from_slice(&given.params[..plan.parameters]);
-    slots.resize_with(plan.types.len(), || Datum::Null);
-    let mut execution = Execution {
-        ctx: given.ctx,
-        types: &plan.types,
-        catalogs: given.catalogs,
-        reads,
-        draws,
-        staged,
-        slots,
-        states: vec![State::Counted(0); plan.nodes],
-        cursors: cursors::Cursors::new(&given.ctx.view, plan.nodes),
-        results: FxHashMap::default(),
-        working: FxHashMap::default(),
-        stopwatch: Stopwatch::new(
-            &*given.ctx.env.clock,
-            if given.ctx.profile.is_some() {
-                plan.nodes
-            } else {
-                0
-            },
-        ),
-        memory: given.ctx.large_values.kept_rows(),
-        scans: SmallVec::new(),
-        peak_bytes: 0,
-        held: Rc::default(),
-        max_bytes: if plan.may_move() && !has_acted {
-            MAX_BYTES
-        } else {
-            usize::MAX
-        },
-        work: 0.0,
-        next_check: CHECK_WORK,
-        limits,
-        spared: -plan.output.pair_work,
-    };
+    let carried = Carried::new(plan, given);
+    let mut execution = Execution::new(plan, given, reads, draws, limits, carried);
     let (mut rows, columns) = (Vec::new(), &plan.output.columns);
-    let mut spool = has_acted.then(|| Box::new(Spool::new(given.ctx)));
     let flow = super::with_stack(|| {
-        if let Some(spool) = &mut spool {
-            return execution.run(&plan.output.node, &mut |it| {
-                spool.push(it.values(columns).cloned().collect(), it.ctx)?;
-                it.spend(cost::KEEP + it.bytes_of(columns) as f64 * cost::BYTE)
-            });
-        }
         execution.run_while(&plan.output.node, &mut |it| {
             rows.push(it.values(columns).cloned().collect());
             it.hold(it.bytes_of(columns))?;
             Ok(rows.len() < given.rows)
         })
     });
-    let is_last = match &flow {
-        _ if execution.draws.wants_calls() => false,
-        Err(Stop::Failed(error)) => !crate::routines::replay::is_wanted(error),
-        Err(Stop::Gathered(_)) => true,
-        other => other.is_ok(),
-    };
-    if execution.reads.is_waiting() {
-        execution.reads.detour += execution.work;
-    } else if !is_last {
-        execution.reads.replayed += execution.work;
-    } else {
-        for (table, what, times) in &execution.scans {
-            if let Some(table) = given.ctx.catalog.table(*table) {
-                given.ctx.note_use(table, *what, *times);
-            }
-        }
-    }
-    flow?;
+    execution.ended(flow, 0.0)?;
     Ok(Answer {
         rows,
         memory: execution.memory,
-        spool,
-        work: execution.work + staged.map_or(0.0, |it| it.work),
-        measured: execution
-            .stopwatch
-            .finish(staged.map_or(&[][..], |it| &it.measured[..])),
-        exchanges: execution.reads.exchanges,
+        source: None,
+        work: execution.work,
+        measured: execution.stopwatch.finish(),
+        exchanges: 0,
     })
 }
 
 impl<'e> Execution<'e> {
+    #[inline]
+    fn new(
+        plan: &'e Plan,
+        given: &Given<'e>,
+        reads: &'e mut Reads,
+        draws: &'e mut Draws,
+        limits: Limits,
+        carried: Carried,
+    ) -> Self {
+        draws.rewind();
+        let timed = usize::from(given.ctx.profile.is_some()) * plan.nodes;
+        Execution {
+            ctx: given.ctx,
+            types: &plan.types,
+            catalogs: given.catalogs,
+            reads,
+            draws,
+            pulled: None,
+            slots: carried.slots,
+            states: carried.states,
+            cursors: cursors::Cursors::new(&given.ctx.view, plan.nodes),
+            results: carried.results,
+            working: carried.working,
+            stopwatch: Stopwatch::new(&*given.ctx.env.clock, timed),
+            memory: carried.memory,
+            scans: SmallVec::new(),
+            peak_bytes: carried.peak_bytes,
+            held: carried.held.unwrap_or_default(),
+            max_bytes: match plan.may_move() {
+                true => MAX_BYTES,
+                false => usize::MAX,
+            },
+            work: carried.work,
+            next_check: carried.work + CHECK_WORK,
+            limits,
+            spared: carried.spared,
+        }
+    }
+
+    fn into_carried(self) -> Carried {
+        Carried {
+            slots: self.slots,
+            states: self.states,
+            results: self.results,
+            working: self.working,
+            memory: self.memory,
+            peak_bytes: self.peak_bytes,
+            held: Some(self.held),
+            work: self.work,
+            spared: self.spared,
+        }
+    }
+
+    /// What counts of an attempt that began after so much work: nothing but [`Stop::Waiting`] if it has lacked a read.
+    fn ended<T>(&mut self, flow: Flow<T>, earlier_work: f64) -> Flow<T> {
+        let is_last = match &flow {
+            Err(Stop::Failed(error)) => !crate::routines::replay::is_wanted(error),
+            other => other.is_ok(),
+        };
+        if self.reads.is_waiting() {
+            self.reads.detour += self.work - earlier_work;
+            return Err(Stop::Waiting);
+        } else if !is_last {
+            self.reads.replayed += self.work - earlier_work;
+            return flow;
+        }
+        for (table, what, times) in &self.scans {
+            if let Some(table) = self.ctx.catalog.table(*table) {
+                self.ctx.note_use(table, *what, *times);
+            }
+        }
+        flow
+    }
+
     fn run(&mut self, node: &Node, consumer: Consumer<'_, 'e>) -> Flow {
-        if let Some(staged) = self.staged.filter(|it| it.stages.contains_key(&node.id)) {
-            return self.stage(staged, node.id, consumer);
+        if let Some(pulled) = self.pulled.filter(|it| it.calls.is_pulled(node))
+            && let Some(flow) = self.give_pulled(pulled, node, consumer)
+        {
+            return flow;
         }
         let is_hidden = || matches!(&node.operator, Operator::Step(step, _) if step.is_hidden());
         if self.stopwatch.is_off() || is_hidden() {
@@ -406,7 +493,7 @@ impl<'e> Execution<'e> {
             } => {
                 let end = limit
                     .as_ref()
-                    .map(|it| self.range(it))
+                    .map(|it| range_of(it, &self.slots, self.ctx))
                     .transpose()?
                     .map_or(usize::MAX, |it| it.end);
                 self.sort(&node.slots, order, end, *presorted, input, consumer)
@@ -430,41 +517,18 @@ impl<'e> Execution<'e> {
 
     fn limit(&mut self, limit: &Limit, input: &Node, consumer: Consumer<'_, 'e>) -> Flow {
         self.compute(&limit.inputs)?;
-        let (wanted, mut seen) = (self.range(limit)?, 0);
-        if wanted.is_empty() {
+        let mut counter = Counter::new(range_of(limit, &self.slots, self.ctx)?);
+        if !counter.wants_more(limit) {
             return Ok(());
         }
-        let (ties, mut last) = (limit.ties.as_deref(), Vec::new());
         self.run_while(input, &mut |it| {
-            seen += 1;
-            if let Some(ties) = ties {
-                if seen == wanted.end {
-                    last.extend(it.values(ties).cloned());
-                } else if !ties
-                    .iter()
-                    .zip(&last)
-                    .all(|(slot, value)| it.has(*slot, value))
-                {
-                    return Ok(false);
-                }
+            match counter.passes(limit, &it.slots, it.types) {
+                Some(true) => consumer(it)?,
+                Some(false) => {}
+                None => return Ok(false),
             }
-            if seen > wanted.start {
-                consumer(it)?;
-            }
-            Ok(seen < wanted.end || ties.is_some())
+            Ok(counter.wants_more(limit))
         })
-    }
-
-    /// The numbers of the rows that it lets through.
-    fn range(&self, limit: &Limit) -> Flow<std::ops::Range<usize>> {
-        let [skip, fetch] = [&limit.skip, &limit.fetch].map(|it| {
-            it.as_ref()
-                .map(|it| self.eval(it).map(Scalar::Constant))
-                .transpose()
-        });
-        let (skip, fetch) = limits(skip?.as_ref(), fetch?.as_ref(), &[], self.ctx)?;
-        let first = if limit.gives_skipped { 0 } else { skip };
-        Ok(first..skip.saturating_add(fetch.unwrap_or(usize::MAX)))
     }
 
     /// Runs a node until the consumer says `false`.
@@ -529,8 +593,9 @@ impl<'e> Execution<'e> {
 
     /// Counts bytes until the execution ends: see [`Execution::hold_with`].
     fn hold(&mut self, bytes: usize) -> Flow {
-        self.held.set(self.held.get() + bytes);
-        let more = self.held.get().saturating_sub(self.peak_bytes);
+        let held = self.held.get() + bytes;
+        self.held.set(held);
+        let more = held.saturating_sub(self.peak_bytes);
         self.peak_bytes += more;
         if self.peak_bytes > self.max_bytes || self.memory.add_bytes(more).is_err() {
             return Err(Stop::TooMuchMemory);

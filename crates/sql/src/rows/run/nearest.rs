@@ -1,7 +1,7 @@
 //! The rows that a vector index finds near a query, and the bound that tells it which are still of use.
 
 use super::kept::Rows;
-use super::{Consumer, Execution, Flow};
+use super::{Consumer, Execution, Flow, range_of};
 use crate::direct::Scalar;
 use crate::direct::cursor::rest_of;
 use crate::monitor::Use;
@@ -48,7 +48,10 @@ impl<'e> Execution<'e> {
                 self.nearest(node, &own, consumer)
             });
         }
-        let (scan, rows) = (&nearest.scan, self.range(&nearest.limit)?.end);
+        let (scan, rows) = (
+            &nearest.scan,
+            range_of(&nearest.limit, &self.slots, self.ctx)?.end,
+        );
         let query = self.evaluate(&nearest.query)?;
         let Some(mut search) = self.search(nearest, &query, rows)? else {
             return self.scan(node, scan, consumer);
@@ -101,7 +104,10 @@ impl<'e> Execution<'e> {
         input: &Node,
         consumer: Consumer<'_, 'e>,
     ) -> Flow {
-        let (wanted, mut nearest) = (self.range(limit)?.end, BinaryHeap::new());
+        let (wanted, mut nearest) = (
+            range_of(limit, &self.slots, self.ctx)?.end,
+            BinaryHeap::new(),
+        );
         self.slots[bound] = Datum::Null;
         self.run(input, &mut |it| {
             if it.distance(distance) > it.distance(bound) {

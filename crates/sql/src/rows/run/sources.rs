@@ -10,7 +10,6 @@ use crate::query::series::{self, Series};
 use crate::rows::cost;
 use crate::rows::plan::{Node, Output, Source};
 use crate::rows::value::{Slot, Value};
-use std::rc::Rc;
 use std::sync::Arc;
 use types::{Array, Datum, Error, Result, Row};
 
@@ -58,7 +57,7 @@ impl<'e> Execution<'e> {
                     .iter()
                     .try_for_each(|row| give(self, columns, row))
             }
-            Source::Working(recursion, columns) => Rc::clone(&self.working[recursion])
+            Source::Working(recursion, columns) => Arc::clone(&self.working[recursion])
                 .iter()
                 .try_for_each(|row| give(self, columns, row)),
             Source::Recursion {
@@ -70,7 +69,7 @@ impl<'e> Execution<'e> {
         }
     }
 
-    fn common(&mut self, output: &Output) -> Flow<Rc<Table>> {
+    fn common(&mut self, output: &Output) -> Flow<Arc<Table>> {
         self.once(output, &mut |it, kept| {
             kept.rows = Rows::new(output.columns.len());
             it.run(&output.node, &mut |it| {
@@ -129,7 +128,7 @@ impl<'e> Execution<'e> {
             if added.count == 0 {
                 return Ok(());
             }
-            self.working.insert(columns[0], Rc::new(added));
+            self.working.insert(columns[0], Arc::new(added));
             term = step;
         }
     }

@@ -89,21 +89,17 @@ impl<'e> Stopwatch<'e> {
         }
     }
 
-    /// `earlier`: of the attempts that have gathered the inputs of stages, for the nodes that have not run again.
-    pub(super) fn finish(&mut self, earlier: &[Measured]) -> Vec<Measured> {
+    pub(super) fn finish(&mut self) -> Vec<Measured> {
         if self.is_off() {
             return Vec::new();
         }
         // A timed lap is a little slower than those that it stands for. No node has taken longer than the attempt.
         let whole = self.read() - self.began_nanos;
-        let of_node = |(id, it): (usize, &Timed)| match it.measured.loops {
-            0 => earlier.get(id).copied().unwrap_or_default(),
-            _ => Measured {
-                nanos: it.measured.nanos.min(whole),
-                ..it.measured
-            },
+        let of_node = |it: &Timed| Measured {
+            nanos: it.measured.nanos.min(whole),
+            ..it.measured
         };
-        self.nodes.iter().enumerate().map(of_node).collect()
+        self.nodes.iter().map(of_node).collect()
     }
 
     #[inline]

@@ -9,7 +9,6 @@ use crate::query::nested_function::many_rows;
 use crate::rows::cost;
 use crate::rows::plan::{Node, Output};
 use crate::rows::value::{Asked, Slot, Subquery, Test, Value};
-use std::rc::Rc;
 use std::sync::Arc;
 use types::Datum;
 
@@ -38,7 +37,7 @@ impl Execution<'_> {
         let scalars = || values.iter().map(|(_, value)| &value.scalar);
         match &mut self.states[node.id] {
             State::Folded(folded) => {
-                let folded = Rc::clone(folded);
+                let folded = Arc::clone(folded);
                 for ((slot, value), scalar) in values.iter().zip(&*folded) {
                     self.run_subqueries(value)?;
                     self.slots[*slot] = self.eval(scalar)?;
@@ -124,25 +123,30 @@ impl Execution<'_> {
         }
         self.slots[*slot] = match asked {
             Asked::Draw(call) => self.draw(*slot, call)?,
-            Asked::Once(call) => self.draw_once(*slot, call)?,
-            Asked::Rows(
-                Test::Quantified {
-                    operand,
-                    comparison,
-                    all,
-                },
-                output,
-            ) => self.quantified(&self.eval(operand)?, *comparison, *all, output)?,
-            Asked::Rows(test, output) if output.reads.is_empty() => {
+            Asked::Rows(test @ Test::Quantified { operand, .. }, output) => {
+                self.answer(test, &self.eval(operand)?, output)?
+            }
+            Asked::Rows(test, output) => self.answer(test, &Datum::Null, output)?,
+        };
+        Ok(())
+    }
+
+    /// `operand`: the value of that of a quantified test.
+    #[inline]
+    pub(super) fn answer(&mut self, test: &Test, operand: &Datum, output: &Output) -> Flow<Datum> {
+        match test {
+            Test::Quantified {
+                comparison, all, ..
+            } => self.quantified(operand, *comparison, *all, output),
+            _ if output.reads.is_empty() => {
                 let kept = self.once(output, &mut |it, table| {
                     it.single(test, output)
                         .map(|value| table.rows.push([&value]))
                 })?;
-                kept.rows.get(0)[0].clone()
+                Ok(kept.rows.get(0)[0].clone())
             }
-            Asked::Rows(test, output) => self.single(test, output)?,
-        };
-        Ok(())
+            _ => self.single(test, output),
+        }
     }
 
     /// What is kept of a query that takes nothing from outside: one value for each row, or all its columns.
@@ -150,13 +154,13 @@ impl Execution<'_> {
         &mut self,
         output: &Output,
         fill: &mut dyn FnMut(&mut Self, &mut Table) -> Flow,
-    ) -> Flow<Rc<Table>> {
+    ) -> Flow<Arc<Table>> {
         if !self.results.contains_key(&output.node.id) {
             let mut table = Table::new(output.columns.len().max(1));
             fill(self, &mut table)?;
-            self.results.insert(output.node.id, Rc::new(table));
+            self.results.insert(output.node.id, Arc::new(table));
         }
-        Ok(Rc::clone(&self.results[&output.node.id]))
+        Ok(Arc::clone(&self.results[&output.node.id]))
     }
 
     fn single(&mut self, test: &Test, output: &Output) -> Flow<Datum> {
