@@ -111,8 +111,8 @@ const VOLATILE: &[&str] = &[
 const OVER_SUBPLANS: &[&str] = &[
     "SELECT x.a, count(y.b) OVER (ORDER BY x.a GROUPS 1 PRECEDING) b FROM @ x [|LEFT] JOIN @ y ON x.a = y.[a|b] WHERE ?x",
     "SELECT x.a, y.b FROM (SELECT * FROM @ x WHERE ?x) x FULL JOIN (SELECT * FROM @ y WHERE ?y) y ON x.a = y.a AND random() < 1",
-    "SELECT twice(x.a) a, y.b FROM @ x JOIN @ y ON x.b = y.a WHERE ?x AND twice(y.b) [>|<] # AND ?y",
-    "SELECT x.a, twice(x.b) + 0 * length(current_setting('port')) b FROM @ x WHERE ?x AND EXISTS (SELECT 1 FROM @ y WHERE y.a = x.b) ORDER BY 1, 2 LIMIT # + 1",
+    "SELECT twice(x.a) a, y.b FROM @ x JOIN @ y ON x.b = y.a WHERE ?x AND twice(y.b) + length(pg_sleep(0)::text) [>|<] # AND ?y",
+    "SELECT x.a, twice(x.b) + length(pg_sleep(0)::text) b FROM @ x WHERE ?x AND EXISTS (SELECT 1 FROM @ y WHERE y.a = x.b) ORDER BY 1, 2 LIMIT # + 1",
 ];
 
 /// With a routine that only computes, one that needs the session, a volatile one, and a volatile one that only reads.
@@ -122,6 +122,11 @@ const WITH_ROUTINES: &[&str] = &[
     "SELECT [half|below](x.a) a, y.b FROM @ x [|LEFT] JOIN @ y ON x.b = y.a WHERE ?x AND [half|below](y.b) [>|<] # AND ?y",
     "SELECT x.a, y.b FROM @ x JOIN @ y ON y.a = [half|below|less](x.b) WHERE ?x",
     "SELECT x.a, [half|below](x.b) b FROM @ x WHERE ?x AND EXISTS (SELECT 1 FROM @ y WHERE y.a = x.b) ORDER BY 1, 2 LIMIT # + 1",
+    "SELECT x.a, (SELECT [sum|max]([twice|below](y.b)) [|FILTER (WHERE twice(y.a) > #)] FROM @ y WHERE y.a = x.b) b FROM @ x WHERE ?x",
+    "SELECT x.a, x.b FROM @ x WHERE [|NOT] EXISTS (SELECT FROM @ y WHERE y.a = x.b AND [twice|below](y.b) > #) [|ORDER BY 1, 2 LIMIT # + 1 OFFSET #]",
+    "SELECT x.a, y.b FROM @ x CROSS JOIN LATERAL (SELECT DISTINCT [twice|below](y.b) b FROM @ y WHERE y.a = x.b AND ?y) y WHERE ?x",
+    "WITH w AS MATERIALIZED (SELECT [twice|below](x.a) a, x.b FROM @ x WHERE ?x) SELECT x.a, y.b FROM w x [|LEFT] JOIN w y ON x.b = y.b",
+    "SELECT twice(u.a) a, count(*) b FROM (SELECT [twice|below](x.a) a FROM @ x WHERE ?x UNION [|ALL] SELECT twice(y.b) FROM @ y WHERE ?y) u GROUP BY u.a",
 ];
 
 /// Locks and changes with joins. A row that several others match gets none of their values: any would be right.

@@ -143,7 +143,7 @@ impl Explainer<'_> {
             if batch_steps.is_none() {
                 let mut facts = vec![("Executor", format!("rows ({why})"))];
                 if self.counts.is_some() {
-                    // A stage with LIMIT 0 counts nothing.
+                    // A step that EXPLAIN does not show counts nothing.
                     let top = plan.measured.get_or_insert_default();
                     top.loops = top.loops.max(u64::from(was_offered));
                     facts.push(("Exchanges", choice.exchanges.to_string()));

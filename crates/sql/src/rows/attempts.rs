@@ -39,7 +39,7 @@ pub(super) struct Attempts<'a> {
     limits: Limits,
     /// Attempts run on the threads for long work. Others stop after [`SHORT_WORK`].
     is_long: bool,
-    /// Of the parts that are done.
+    /// Of the subtrees that are done.
     earlier_work: f64,
     catch_up_from: f64,
     replays: usize,
@@ -123,8 +123,8 @@ impl<'a> Attempts<'a> {
         (self.has_acted, self.limits) = (true, Limits::NONE);
     }
 
-    /// The next attempts are at a part that is expected to take this work, after others that have taken that.
-    pub fn begin_part(&mut self, expected: f64, earlier: f64) {
+    /// The next attempts are at a subtree that is expected to take this work, after others that have taken that.
+    pub fn begin_subtree(&mut self, expected: f64, earlier: f64) {
         (self.is_long, self.earlier_work) = (is_long(expected), earlier);
         (self.replays, self.reads.replayed) = (0, 0.0);
         // A call that acts may have changed a setting that the answers depend on.

@@ -1,14 +1,14 @@
 //! Where a plan makes calls that may have to wait, or must not be repeated (decision 93).
 //!
 //! An attempt cannot wait, and may run again. So the nodes that have such a call, and those above them, are *pulled*: each is asked for
-//! one row after the other, and may wait for it (`run::pull`). What lies below or beside them is a *part*, which attempts run.
+//! one row after the other, and may wait for it (`run::pull`). What lies below or beside them is a *subtree*, which attempts run.
 //!
 //! ```text
 //! Limit                            pulled
 //!   Loop                           pulled
 //!     Filter: check(o.id)          pulled
-//!       Scan: orders o             a part, read in growing batches
-//!     Scan: customers c            a part, for each order
+//!       Scan: orders o             a subtree, read in growing batches
+//!     Scan: customers c            a subtree, for each order
 //! ```
 //!
 //! What runs once for an execution does not make its reader pulled: a subquery that reads no outer row, and the input of a hash
@@ -20,12 +20,14 @@ use crate::catalog::routines::Language;
 use crate::direct::Scalar;
 use crate::direct::access::List;
 use crate::functions::{ScalarFunction, Volatility};
+use crate::query::in_order::ONCE;
+use crate::query::{locking_calls, subquery_calls};
 use crate::routines::Evaluation;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Beside those of advisory locks.
-const ACTING_FUNCTIONS: [&str; 5] = ["currval", "lastval", "nextval", "pg_notify", "setval"];
+/// Functions that wait and are left to DataFusion, beside those of change streams. It gives rows while later ones sleep.
+const OF_BATCHES: [&str; 3] = ["pg_sleep", ONCE, subquery_calls::NAME];
 
 /// The calls that act, as `crate::waiting` tells them apart: copies of an operand are one call.
 pub type Sites = BTreeSet<usize>;
@@ -49,17 +51,23 @@ pub struct Mark {
     pub given: Vec<Slot>,
 }
 
-/// Whether it is a volatile function that no attempt may call.
+/// Whether no attempt may call it: a volatile routine, `pg_notify`, or a built-in function that waits, as those of sequences, advisory
+/// locks and sizes do.
 pub fn acts(function: &ScalarFunction) -> bool {
-    function.volatility == Volatility::Volatile
-        && match &function.callee {
-            Some(callee) => {
-                matches!(callee.evaluation, Evaluation::Session)
-                    && !matches!(callee.routine.language, Language::Internal)
-                    && !crate::query::locking_calls::is_one(callee)
-            }
-            None => ACTING_FUNCTIONS.contains(&function.name) || function.is_advisory(),
+    match &function.callee {
+        Some(callee) => {
+            function.volatility == Volatility::Volatile
+                && matches!(callee.evaluation, Evaluation::Session)
+                && !matches!(callee.routine.language, Language::Internal)
+                && !locking_calls::is_one(callee)
         }
+        None => {
+            function.name == "pg_notify"
+                || function.waits()
+                    && !OF_BATCHES.contains(&function.name)
+                    && !function.acts_on_streams()
+        }
+    }
 }
 
 pub fn has_acting_call(scalar: &Scalar) -> bool {

@@ -161,6 +161,13 @@ impl<'a> Request<'a> {
     /// Runs it, if the row executor is the one for it.
     pub async fn run(self) -> Result<Outcome> {
         let mut verdict = self.query.row_plans.decide(self).await?;
+        if !matches!(verdict, Verdict::Ran(..)) {
+            let reason = super::Choice::of(&mut verdict);
+            tracing::debug!(
+                reason = reason.reason(true),
+                "the row executor leaves a query"
+            );
+        }
         if let Some(profile) = &self.ctx.profile {
             let choice = super::Choice::of(&mut verdict);
             profile.note_query(self.query, |it| {
@@ -187,8 +194,7 @@ impl<'a> Request<'a> {
         let is_whole = self.rows == usize::MAX && std::ptr::eq(of, Arc::as_ptr(&query.row_plans));
         plan.calls.is_some()
             && (of.tables().common.is_empty() || parts.is_none_or(|it| it.common_rows().is_none()))
-            && (!plan.calls_routines || is_lent())
-            && (!plan.acts || is_whole)
+            && (!plan.acts || is_whole && (!plan.calls_routines || is_lent()))
     }
 
     /// For EXPLAIN: it is planned, and does not run.

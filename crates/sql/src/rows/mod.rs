@@ -15,7 +15,7 @@
 //! What must not happen twice is kept from one attempt to the next: volatile values (`run::draws`), and the answers of calls that the
 //! session makes for it (`routines::replay`).
 //!
-//! Calls that act, such as those of volatile routines and sequences, are made between attempts at the parts of a plan (`calls`), after which
+//! Calls that act, such as those of volatile routines and sequences, are made between attempts at the subtrees of a plan (`calls`), after which
 //! the execution keeps its plan and its executor. Where that cannot be done, DataFusion calls them over the rows of `subplans`.
 //!
 //! It does not lock rows itself. Expressions, access paths and aggregates are those of the other executors.
@@ -44,10 +44,17 @@ pub use explain::Choice;
 pub(crate) use optimize::direct::estimate_scan;
 pub(crate) use run::{HashIndex, hash_of, positive, tile};
 
-/// Stack that the deepest plan needs, and how much is added when less is left, in bytes.
+/// Stack that so many nodes of a plan need at most, and how much is added when less is left, in bytes.
+const STACK_NODES: usize = 400;
 const STACK_NEEDED_BYTES: usize = 1 << 20;
 const STACK_ADDED_BYTES: usize = 8 << 20;
 
 pub(crate) fn with_stack<T>(work: impl FnOnce() -> T) -> T {
     stacker::maybe_grow(STACK_NEEDED_BYTES, STACK_ADDED_BYTES, work)
+}
+
+/// For an attempt at a plan of so many nodes.
+fn with_stack_for<T>(nodes: usize, work: impl FnOnce() -> T) -> T {
+    let needed = STACK_NEEDED_BYTES * (1 + nodes / STACK_NODES);
+    stacker::maybe_grow(needed, needed + STACK_ADDED_BYTES, work)
 }

@@ -118,6 +118,8 @@ pub struct Made {
     pub barriers: usize,
     /// The slots of draws, but for those in what is sure to run only once.
     pub volatile: Vec<Slot>,
+    /// The calls of functions of one expression that are draws.
+    pub drawn: Sites,
     /// The calls that [act](super::calls::acts), and the slots that are computed with them.
     pub sites: Sites,
     pub acting: Vec<Slot>,

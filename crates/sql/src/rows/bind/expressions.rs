@@ -2,7 +2,7 @@
 
 use super::guards::guarded;
 use super::joins::for_existence;
-use super::volatile::is_draw;
+use super::volatile::{is_draw, only_reads_settings};
 use super::{Bound, Computed};
 use crate::arrow_bridge::sql_type_of;
 use crate::direct::{Scalar, comparison_of};
@@ -120,7 +120,12 @@ impl Planner<'_> {
             Scalar::Call { function, .. } if function.name == ONCE && function.callee.is_none() => {
                 !has_acting_call(part)
             }
-            Scalar::Call { function, .. } if function.volatility == Volatility::Volatile => true,
+            Scalar::Call { function, .. }
+                if function.volatility == Volatility::Volatile
+                    && !only_reads_settings(function) =>
+            {
+                true
+            }
             Scalar::Call { function, .. } if function.waits() => {
                 self.made.calls_routines = true;
                 !(function.callee.as_ref()).is_some_and(|it| it.can_be_replayed())
@@ -204,7 +209,7 @@ impl Planner<'_> {
                     Some(function) if is_draw(function) => {
                         let arguments = call.args.iter().map(|it| self.compile(it, scope, parts));
                         let arguments = arguments.collect::<Planned<_>>()?;
-                        let draw = self.draw(function, arguments, type_of(expr, scope)?);
+                        let draw = self.draw(function, arguments, type_of(expr, scope)?)?;
                         let value = Scalar::Column(draw.slot);
                         parts.subqueries.push(draw);
                         return Ok(Some(value));

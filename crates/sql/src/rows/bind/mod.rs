@@ -28,10 +28,8 @@ use types::SqlType;
 pub(super) use volatile::REPEATED;
 
 /// Bounds the depth of the stack, the time for planning, and what an execution allocates.
-const MAX_STEPS: usize = 400;
-const MAX_SLOTS: usize = 4000;
-/// A query with a recursion may have so many times as much. DataFusion plans each round anew, and refuses some subqueries in it.
-const RECURSION_ALLOWANCE: usize = 5;
+const MAX_STEPS: usize = 2000;
+const MAX_SLOTS: usize = 20_000;
 
 /// A relation, and the slot of each column of its bound plan.
 pub type Bound = (Relation, Vec<Slot>);
@@ -39,12 +37,8 @@ pub type Bound = (Relation, Vec<Slot>);
 impl Planner<'_> {
     pub fn relation(&mut self, plan: &LogicalPlan) -> Planned<Bound> {
         self.made.steps += 1;
-        let times = match self.made.recursions.is_empty() {
-            true => 1,
-            false => RECURSION_ALLOWANCE,
-        };
-        if self.made.steps > times * MAX_STEPS
-            || self.next_slot() + plan.schema().fields().len() > times * MAX_SLOTS
+        if self.made.steps > MAX_STEPS
+            || self.next_slot() + plan.schema().fields().len() > MAX_SLOTS
         {
             return Err(TOO_LARGE);
         }

@@ -21,6 +21,7 @@ use crate::direct::Scalar;
 use crate::functions::{ScalarFunction, Volatility};
 use crate::query::nested::contains_subquery;
 use crate::query::{FunctionUdf, in_order, locking_calls};
+use crate::routines::Evaluation;
 use crate::rows::calls::acts;
 use crate::rows::optimize::Demand;
 use crate::rows::plan::{Output, Source, Step};
@@ -46,13 +47,45 @@ pub const REPEATED: &str =
     "a volatile call in a place that may run more or less often than it is written";
 
 pub(super) fn is_draw(function: &ScalarFunction) -> bool {
-    match &function.callee {
-        Some(callee) => locking_calls::is_one(callee),
-        None => {
-            function.volatility == Volatility::Volatile
-                && !function.waits()
-                && WITHOUT_EFFECTS.contains(&function.name)
+    match (&function.callee, inlined(function)) {
+        _ if function.volatility != Volatility::Volatile => false,
+        (_, Some(body)) => is_volatile(body) && !body.any(&mut |it| has_effects(it)),
+        (Some(callee), _) => locking_calls::is_one(callee),
+        (None, _) => WITHOUT_EFFECTS.contains(&function.name),
+    }
+}
+
+/// Whether it is a function of one expression that counts as volatile only because a call beside it may change settings.
+pub(super) fn only_reads_settings(function: &ScalarFunction) -> bool {
+    inlined(function).is_some_and(|body| !is_volatile(body))
+}
+
+fn inlined(function: &ScalarFunction) -> Option<&Scalar> {
+    match &function.callee.as_ref()?.evaluation {
+        Evaluation::Inline(body) => Some(body),
+        _ => None,
+    }
+}
+
+/// Of the body of such a function.
+fn is_volatile(body: &Scalar) -> bool {
+    body.any(&mut |part| match part {
+        Scalar::Call { function, .. } => {
+            function.volatility == Volatility::Volatile && !only_reads_settings(function)
         }
+        other => matches!(other, Scalar::Physical(_)),
+    })
+}
+
+/// Of one part of such a body.
+fn has_effects(part: &Scalar) -> bool {
+    match part {
+        Scalar::Call { function, .. } => {
+            function.volatility == Volatility::Volatile
+                && !only_reads_settings(function)
+                && !is_draw(function)
+        }
+        other => matches!(other, Scalar::Physical(_)),
     }
 }
 
@@ -63,14 +96,18 @@ impl Planner<'_> {
         function: &Arc<ScalarFunction>,
         arguments: Vec<Scalar>,
         returns: SqlType,
-    ) -> Subquery {
+    ) -> Planned<Subquery> {
+        // The binder's copies of an operand must be one call.
+        if inlined(function).is_some() && !self.made.drawn.insert(Arc::as_ptr(function).addr()) {
+            return Err(REPEATED);
+        }
         let slot = self.slot(returns, Origin::Computed);
-        if function.callee.is_some() {
+        if function.waits() {
             self.made.calls_routines = true;
             self.made.locking.push(slot);
         }
         self.made.volatile.push(slot);
-        Subquery {
+        Ok(Subquery {
             slot,
             asked: Asked::Draw(Scalar::Call {
                 function: Arc::clone(function),
@@ -79,7 +116,7 @@ impl Planner<'_> {
             }),
             pair_work: 0.0,
             guards: Vec::new(),
-        }
+        })
     }
 
     /// The call as a subquery that runs once, if it is such a set: see the module.

@@ -12,7 +12,7 @@ use types::{Datum, Row};
 /// Their values must ascend. So those are not kept that an attempt gets after a read which it has passed over.
 const OF_THE_CLOCK: [&str; 2] = ["clock_timestamp", "uuidv7"];
 
-/// Those of the attempts at one plan or part, by their slots.
+/// Those of the attempts at one plan or subtree, by their slots.
 #[derive(Default)]
 pub struct Draws {
     drawn: FxHashMap<Slot, Drawn>,

@@ -9,7 +9,6 @@ mod groups;
 mod kept;
 mod merge;
 mod nearest;
-mod parts;
 mod pull;
 pub mod reads;
 mod scan;
@@ -17,6 +16,7 @@ mod search;
 mod sort;
 mod sources;
 mod stopwatch;
+mod subtrees;
 mod values;
 mod windows;
 
@@ -122,7 +122,7 @@ pub struct Execution<'e> {
     catalogs: &'e [CatalogSource],
     reads: &'e mut Reads,
     draws: &'e mut Draws,
-    pulled: Option<&'e parts::Pulled<'e>>,
+    pulled: Option<&'e subtrees::Pulled<'e>>,
     slots: Row,
     states: Vec<State>,
     cursors: cursors::Cursors<'e>,
@@ -146,7 +146,7 @@ pub struct Execution<'e> {
     spared: f64,
 }
 
-/// What passes from the attempts at one part of a plan to those at the next: these fields of an [`Execution`].
+/// What passes from the attempts at one subtree of a plan to those at the next: these fields of an [`Execution`].
 #[derive(Default)]
 struct Carried {
     slots: Row,
@@ -248,7 +248,7 @@ pub fn attempt(
     let carried = Carried::new(plan, given);
     let mut execution = Execution::new(plan, given, reads, draws, limits, carried);
     let (mut rows, columns) = (Vec::new(), &plan.output.columns);
-    let flow = super::with_stack(|| {
+    let flow = super::with_stack_for(plan.nodes, || {
         execution.run_while(&plan.output.node, &mut |it| {
             rows.push(it.values(columns).cloned().collect());
             it.hold(it.bytes_of(columns))?;

@@ -1,7 +1,7 @@
 //! The next row of a node.
 
 use super::sources::{Recursion, Seen};
-use super::{Part, Pulling};
+use super::{Pulling, Subtree};
 use crate::rows::plan::{Node, Operator, Source, Step};
 use crate::rows::run::sources::{Set, next_elements};
 use crate::rows::run::{Counter, Flow};
@@ -26,7 +26,7 @@ pub(super) struct Cursor<'p> {
 }
 
 enum State<'p> {
-    Part(Box<Part>),
+    Subtree(Box<Subtree>),
     Step(&'p Step, Box<Cursor<'p>>, Progress),
     Loop(Box<Loop<'p>>),
     /// The number of the present part, and its cursor.
@@ -83,13 +83,13 @@ impl<'p> Cursor<'p> {
     async fn open(&self, run: &mut Pulling<'_, 'p>) -> Flow<State<'p>> {
         let (mark, want) = (run.mark(self.node), self.want);
         if !mark.is_pulled {
-            return Ok(State::Part(Box::default()));
+            return Ok(State::Subtree(Box::default()));
         } else if let Some(source) = self.source(run) {
             run.keep_rows(source, usize::MAX).await?;
             let source = Some(source.id);
-            return Ok(State::Part(Box::new(Part {
+            return Ok(State::Subtree(Box::new(Subtree {
                 source,
-                ..Part::default()
+                ..Subtree::default()
             })));
         }
         let beside = |has_calls: bool| Want {
@@ -100,7 +100,7 @@ impl<'p> Cursor<'p> {
             Operator::Scan(_)
             | Operator::Nearest(_)
             | Operator::Catalog { .. }
-            | Operator::Step(Step::Hash { .. }, _) => State::Part(Box::default()),
+            | Operator::Step(Step::Hash { .. }, _) => State::Subtree(Box::default()),
             Operator::Step(step, input) => {
                 let mut want = beside(mark.has_calls);
                 let progress = match step {
@@ -158,7 +158,7 @@ impl<'p> Cursor<'p> {
     async fn advance(&mut self, run: &mut Pulling<'_, 'p>) -> Flow<bool> {
         let (node, want) = (self.node, self.want);
         match (self.state.as_mut().expect("it is open"), &node.operator) {
-            (State::Part(part), _) => part.next(node, want, run).await,
+            (State::Subtree(subtree), _) => subtree.next(node, want, run).await,
             (State::Step(step, input, progress), _) => progress.next(step, input, run).await,
             (State::Loop(both), Operator::Loop { inner, is_left, .. }) => {
                 let cleared = is_left.then_some(&node.slots[..]);

@@ -11,7 +11,7 @@ mod cursors;
 mod expressions;
 mod sources;
 
-use super::parts::{self, Batch, Gathered, Pulled};
+use super::subtrees::{self, Batch, Gathered, Pulled};
 use super::{Answer, Carried, Draws, Execution, Flow, MAX_BYTES, Stop};
 use crate::context::StatementContext;
 use crate::direct::copy;
@@ -53,7 +53,7 @@ struct Pulling<'r, 'p> {
 
 /// The cursor of a node that attempts run. For each batch they begin at its first row again.
 #[derive(Default)]
-struct Part {
+struct Subtree {
     draws: Draws,
     batch: Option<Gathered>,
     page: std::vec::IntoIter<Row>,
@@ -191,18 +191,18 @@ impl<'p> Pulling<'_, 'p> {
             self.paused_at = self.carried.work;
             self.ctx.pause().await?;
         }
-        self.attempts.begin_part(expected, self.carried.work);
+        self.attempts.begin_subtree(expected, self.carried.work);
         loop {
             let limits = self.attempts.prepare().await?;
             let kept = (&mut self.carried, &self.pulled);
-            let stop = match parts::attempt(self.attempts, kept, draws, limits, work) {
+            let stop = match subtrees::attempt(self.attempts, kept, draws, limits, work) {
                 Ok(done) => return Ok(done),
                 Err(stop) => stop,
             };
             if let Stop::Needs(id) = stop {
                 let (node, most) = &self.calls.once[&id];
                 Box::pin(self.keep_rows(node, *most)).await?;
-                self.attempts.begin_part(expected, self.carried.work);
+                self.attempts.begin_subtree(expected, self.carried.work);
             } else {
                 Box::pin(self.attempts.recover(stop)).await?;
             }
@@ -210,7 +210,7 @@ impl<'p> Pulling<'_, 'p> {
     }
 }
 
-impl Part {
+impl Subtree {
     async fn next<'p>(
         &mut self,
         node: &'p Node,
@@ -229,7 +229,7 @@ impl Part {
         let row = self.page.next().expect("it was gathered");
         run.rows_left = self.gathered - self.taken;
         self.taken += 1;
-        parts::unpack(&row, &mut self.row);
+        subtrees::unpack(&row, &mut self.row);
         run.restore(&run.mark(node).given, &self.row);
         match row.iter().any(is_large) {
             true => run.ctx.pause().await?,

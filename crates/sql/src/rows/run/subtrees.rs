@@ -1,4 +1,4 @@
-//! Attempts at the parts of a plan whose rows are pulled: see [`crate::rows::calls`].
+//! Attempts at the subtrees of a plan whose rows are pulled: see [`crate::rows::calls`].
 
 use super::{Carried, Consumer, Draws, Execution, Flow, Limits, Stop};
 use crate::context::StatementContext;
@@ -37,7 +37,7 @@ pub(super) struct Gathered {
     last: Row,
 }
 
-/// Which rows of a part an attempt gathers.
+/// Which rows of a subtree an attempt gathers.
 #[derive(Clone, Copy)]
 pub(super) enum Batch {
     All,
@@ -66,7 +66,7 @@ pub(super) fn attempt<T>(
     if has_acted {
         execution.max_bytes = usize::MAX;
     }
-    let flow = crate::rows::with_stack(|| work(&mut execution));
+    let flow = crate::rows::with_stack_for(plan.nodes, || work(&mut execution));
     let flow = execution.ended(flow, counts.0);
     let measured = execution.stopwatch.finish();
     *carried = execution.into_carried();
@@ -80,7 +80,7 @@ pub(super) fn attempt<T>(
 }
 
 impl<'e> Execution<'e> {
-    /// The rows of a part, and whether they are its last ones. `is_first`: calls that act are to follow, and none was made.
+    /// The rows of a subtree, and whether they are its last ones. `is_first`: calls that act are to follow, and none was made.
     pub(super) fn gather(
         &mut self,
         node: &Node,
