@@ -382,3 +382,22 @@ fn a_check_is_not_validated_without_the_partitions() {
     stage.ok(MIGRATION, "ALTER TABLE p VALIDATE CONSTRAINT p_a_check");
     stage.ok(MIGRATION, only);
 }
+
+#[test]
+fn an_older_snapshot_reads_beside_a_new_unique_index_and_does_not_write() {
+    let mut stage = with_tables();
+    stage.ok(WRITER, "INSERT INTO t VALUES (1)");
+    stage.ok(
+        WRITER,
+        "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT FROM t",
+    );
+    stage.ok(MIGRATION, "DROP INDEX i");
+    stage.ok(MIGRATION, "CREATE UNIQUE INDEX CONCURRENTLY ON t (a)");
+    stage.ok(MIGRATION, "DELETE FROM t");
+    assert_eq!(stage.ok(WRITER, "SELECT a FROM t WHERE a = 1"), ["1"]);
+    let refused = stage.act(WRITER, "INSERT INTO t VALUES (1) ON CONFLICT DO NOTHING");
+    let error = refused
+        .expect("it does not wait")
+        .expect_err("it lacks the index");
+    assert_eq!(error.state, types::SqlState::SERIALIZATION_FAILURE);
+}

@@ -415,6 +415,54 @@ impl Parser<'_> {
     }
 }
 
+/// `UPDATE pg_settings SET setting = …` as the query that PostgreSQL's rule on that view makes of it.
+pub(crate) fn as_calls_of_set_config(change: &Statement) -> Result<Option<Box<Query>>> {
+    let is_named = |name: &ObjectName, all: &[&str]| {
+        let parts = name.0.iter().filter_map(|it| it.as_ident().map(folded));
+        parts.eq(all.iter().copied())
+    };
+    let Statement::Update(
+        update @ Update {
+            from: None,
+            returning: None,
+            ..
+        },
+    ) = change
+    else {
+        return Ok(None);
+    };
+    let value = match (&update.table.relation, &update.assignments[..]) {
+        (
+            TableFactor::Table { name, .. },
+            [
+                Assignment {
+                    target: AssignmentTarget::ColumnName(column),
+                    value,
+                },
+            ],
+        ) if is_named(column, &["setting"])
+            && (is_named(name, &["pg_settings"])
+                || is_named(name, &["pg_catalog", "pg_settings"])) =>
+        {
+            value
+        }
+        _ => return Ok(None),
+    };
+    let mut query = crate::query("SELECT pg_catalog.set_config(name, CAST(NULL AS text), false)")?;
+    let _ = crate::walk::expressions_mut(&mut *query, |part| match part {
+        Expr::Cast { expr, .. } => {
+            **expr = value.clone();
+            std::ops::ControlFlow::Break(())
+        }
+        _ => std::ops::ControlFlow::Continue(()),
+    });
+    if let SetExpr::Select(select) = &mut *query.body {
+        select.from = vec![update.table.clone()];
+        select.selection.clone_from(&update.selection);
+    }
+    Ok(Some(query))
+}
+
 /// Whether a query is its body and nothing else.
 pub fn is_bare(query: &Query) -> bool {
     query.with.is_none()

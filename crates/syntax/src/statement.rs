@@ -407,6 +407,9 @@ impl Parser<'_> {
             _ => None,
         };
         if let Some(change) = change {
+            if let Some(query) = crate::change::as_calls_of_set_config(&change)? {
+                return Ok(Statement::Query(query));
+            }
             return Ok(Statement::Change(Box::new(change)));
         }
         if let Some(statement) = self.routine_statement()? {

@@ -1,14 +1,15 @@
-//! `UPDATE … SET column.field = value`, as an assignment of a whole record whose other fields stay.
+//! `UPDATE … SET column.field = value`, as an assignment of a whole record whose other fields stay. In an INSERT the others are NULL.
 
 use crate::catalog::descriptor::Table;
 use crate::ddl::quote_ident;
 use crate::query::names::object_name;
 use sqlparser::ast::{
     Assignment, AssignmentTarget, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident,
+    Insert, ObjectName, SetExpr,
 };
 use std::borrow::Cow;
-use std::collections::BTreeMap;
-use types::{Error, Result, SqlState, SqlType};
+use std::collections::{BTreeMap, BTreeSet};
+use types::{CompositeType, Error, Result, SqlState, SqlType};
 
 /// The assignments, with those to fields of one column joined in one to the column. `alias`: what the statement calls the table.
 pub(super) fn as_whole_columns<'a>(
@@ -17,13 +18,7 @@ pub(super) fn as_whole_columns<'a>(
     alias: &str,
 ) -> Result<Cow<'a, [Assignment]>> {
     let field_of = |assignment: &Assignment| match &assignment.target {
-        AssignmentTarget::ColumnName(name) if name.0.len() == 2 => {
-            let [column, field] = <[String; 2]>::try_from(object_name(name)).ok()?;
-            match &table.columns[table.column_position(&column)?].sql_type {
-                SqlType::Composite(own) => Some((column, own, field)),
-                _ => None,
-            }
-        }
+        AssignmentTarget::ColumnName(name) => named_field(name, table),
         _ => None,
     };
     if assignments
@@ -40,10 +35,7 @@ pub(super) fn as_whole_columns<'a>(
             whole.push(assignment.clone());
             continue;
         };
-        let at = own.position(&field).ok_or_else(|| {
-            let message = format!("cannot assign to field \"{field}\" of column \"{column}\" because there is no such column in data type {}", own.name());
-            Error::new(SqlState::UNDEFINED_COLUMN, message)
-        })?;
+        let at = place_of(&field, own, &column)?;
         let old = |(name, _): &(String, _)| {
             syntax::expression(&format!(
                 "({of}.{}).{}",
@@ -61,6 +53,68 @@ pub(super) fn as_whole_columns<'a>(
         });
     }
     Ok(Cow::Owned(whole))
+}
+
+/// An INSERT of VALUES whose list names fields, with whole records in their place.
+pub(super) fn with_whole_columns(insert: &Insert, table: &Table) -> Result<Option<Insert>> {
+    let fields = Vec::from_iter(insert.columns.iter().map(|it| named_field(it, table)));
+    if fields.iter().all(Option::is_none) {
+        return Ok(None);
+    }
+    let mut whole = insert.clone();
+    let Some(SetExpr::Values(list)) = whole.source.as_mut().map(|it| &mut *it.body) else {
+        return Err(Error::unsupported(
+            "INSERT … SELECT into a field of a column",
+        ));
+    };
+    let names = BTreeSet::from_iter(fields.iter().flatten().map(|(column, ..)| column));
+    for row in &mut list.rows {
+        let mut records: BTreeMap<&String, Vec<Expr>> = BTreeMap::new();
+        let mut values = std::mem::take(&mut row.content).into_iter();
+        for (field, value) in fields.iter().zip(values.by_ref()) {
+            let Some((column, own, field)) = field else {
+                row.content.push(value);
+                continue;
+            };
+            let nulls = vec![syntax::expression("NULL")?; own.fields().len()];
+            records.entry(column).or_insert(nulls)[place_of(field, own, column)?] = value;
+        }
+        let records = records
+            .into_values()
+            .map(row_of)
+            .collect::<Result<Vec<_>>>()?;
+        row.content.splice(0..0, records);
+        row.content.extend(values);
+    }
+    let named = |it: &String| ObjectName::from(vec![Ident::with_quote('"', it)]);
+    let others = insert
+        .columns
+        .iter()
+        .zip(&fields)
+        .filter(|it| it.1.is_none());
+    whole.columns = (names.into_iter().map(named))
+        .chain(others.map(|it| it.0.clone()))
+        .collect();
+    Ok(Some(whole))
+}
+
+/// The column, its type and the field, if the name is that of a field.
+fn named_field<'t>(
+    name: &ObjectName,
+    table: &'t Table,
+) -> Option<(String, &'t CompositeType, String)> {
+    let [column, field] = <[String; 2]>::try_from(object_name(name)).ok()?;
+    match &table.columns[table.column_position(&column)?].sql_type {
+        SqlType::Composite(own) => Some((column, own, field)),
+        _ => None,
+    }
+}
+
+fn place_of(field: &str, own: &CompositeType, column: &str) -> Result<usize> {
+    own.position(field).ok_or_else(|| {
+        let message = format!("cannot assign to field \"{field}\" of column \"{column}\" because there is no such column in data type {}", own.name());
+        Error::new(SqlState::UNDEFINED_COLUMN, message)
+    })
 }
 
 /// Not by way of their texts, which lack the marks that say whose rights count.

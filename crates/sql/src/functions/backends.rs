@@ -51,12 +51,10 @@ pub(super) fn register(registry: &mut Registry) {
         },
     );
     d.strict("pg_reload_conf() bool", crate::access::logins::reload);
-    d.strict("pg_stat_reset() void", |context, args| {
-        reset_uses(context, args).map(|_| Datum::void())
-    });
+    d.strict("pg_stat_reset() void", reset_uses);
     d.strict(
         "pg_stat_reset_single_table_counters(oid) void",
-        |context, args| reset_uses_of(context, oid(args, 0)?).map(|_| Datum::void()),
+        |context, args| reset_uses_of(context, oid(args, 0)?),
     );
     // Each look at the counts fetches those of all sessions.
     d.strict("pg_stat_force_next_flush() void", |_, _| Ok(Datum::void()));

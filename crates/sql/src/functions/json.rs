@@ -378,20 +378,24 @@ fn path_of(args: &[Datum]) -> Vec<&str> {
 
 // ---- changing ---------------------------------------------------------------------------------
 
-/// The steps of a path; NULL among them is an error.
-fn path_at(args: &[Datum], index: usize) -> Result<Vec<String>> {
-    texts(args, index)?
-        .into_iter()
-        .enumerate()
-        .map(|(at, step)| {
-            step.ok_or_else(|| {
-                Error::new(
-                    SqlState::NULL_VALUE_NOT_ALLOWED,
-                    format!("path element at position {} is null", at + 1),
-                )
-            })
-        })
-        .collect()
+/// The first argument, changed at the path in the second. A NULL among the steps is an error only if the steps before it lead somewhere.
+pub(super) fn changed_at(
+    args: &[Datum],
+    change: impl FnOnce(&Jsonb, &[String]) -> Result<Jsonb>,
+) -> Result<Datum> {
+    let (target, steps) = (jsonb(args, 0)?, texts(args, 1)?);
+    let (count, path) = (
+        steps.len(),
+        Vec::from_iter(steps.into_iter().map_while(|it| it)),
+    );
+    if path.len() == count {
+        change(&target, &path).map(Datum::Jsonb)
+    } else if path.is_empty() || target.delete_path(&path)? != target {
+        let message = format!("path element at position {} is null", path.len() + 1);
+        Err(Error::new(SqlState::NULL_VALUE_NOT_ALLOWED, message))
+    } else {
+        Ok(Datum::Jsonb(target))
+    }
 }
 
 fn changing(d: &mut Definitions<'_>) {
@@ -401,9 +405,7 @@ fn changing(d: &mut Definitions<'_>) {
     ] {
         d.strict(signature, |_, args| {
             let create = args.len() < 4 || boolean(args, 3)?;
-            jsonb(args, 0)?
-                .set(&path_at(args, 1)?, &jsonb(args, 2)?, create)
-                .map(Datum::Jsonb)
+            changed_at(args, |it, path| it.set(path, &jsonb(args, 2)?, create))
         });
     }
     for signature in [
@@ -419,9 +421,7 @@ fn changing(d: &mut Definitions<'_>) {
     ] {
         d.strict(signature, |_, args| {
             let after = args.len() > 3 && boolean(args, 3)?;
-            jsonb(args, 0)?
-                .insert(&path_at(args, 1)?, &jsonb(args, 2)?, after)
-                .map(Datum::Jsonb)
+            changed_at(args, |it, path| it.insert(path, &jsonb(args, 2)?, after))
         });
     }
     for signature in [
@@ -496,20 +496,17 @@ fn set_lax(args: &[Datum]) -> Result<Datum> {
         return Ok(Datum::Null);
     }
     let create = args.len() < 4 || boolean(args, 3)?;
-    let (target, path) = (jsonb(args, 0)?, path_at(args, 1)?);
     if !args[2].is_null() {
-        return target
-            .set(&path, &jsonb(args, 2)?, create)
-            .map(Datum::Jsonb);
+        return changed_at(args, |it, path| it.set(path, &jsonb(args, 2)?, create));
     }
     let treatment = match args.get(4) {
         None => "use_json_null",
         Some(treatment) => treatment.as_str().unwrap_or(""),
     };
     match treatment {
-        "use_json_null" => target.set(&path, &Jsonb::Null, create).map(Datum::Jsonb),
-        "return_target" => Ok(Datum::Jsonb(target)),
-        "delete_key" => target.delete_path(&path).map(Datum::Jsonb),
+        "use_json_null" => changed_at(args, |it, path| it.set(path, &Jsonb::Null, create)),
+        "return_target" => jsonb(args, 0).map(Datum::Jsonb),
+        "delete_key" => changed_at(args, Jsonb::delete_path),
         "raise_exception" => Err(Error::new(
             SqlState::NULL_VALUE_NOT_ALLOWED,
             "JSON value must not be null",

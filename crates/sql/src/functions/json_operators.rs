@@ -248,10 +248,6 @@ pub(super) fn register(registry: &mut Registry) {
         a.delete_keys(&some_texts(keys)).map(Datum::Jsonb)
     });
     add(registry, "op #-", &with_keys, J, |_, args| {
-        let (a, keys) = with_second(args)?;
-        match texts(keys) {
-            Some(path) => a.delete_path(&path).map(Datum::Jsonb),
-            None => Ok(Datum::Jsonb(a.clone())),
-        }
+        super::json::changed_at(args, |it, path| it.delete_path(path))
     });
 }

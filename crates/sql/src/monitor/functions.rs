@@ -22,13 +22,19 @@ pub(crate) fn reset_statements(ctx: &StatementContext, args: &[Datum]) -> Result
         },
         extremes_only: matches!(args.get(3), Some(Datum::Bool(true))),
     };
-    reset(ctx, "pg_stat_statements_reset", ask)
+    let now = Datum::TimestampTz(ctx.env.clock.wall_micros());
+    reset(ctx, "pg_stat_statements_reset", ask, now)
 }
 
 /// `pg_stat_reset()`: the counts of this database, its tables and its indexes.
 pub(crate) fn reset_uses(ctx: &StatementContext, _: &[Datum]) -> Result<Datum> {
     let database = ctx.settings.authority.database;
-    reset(ctx, "pg_stat_reset", Ask::ResetUses { database }).map(|_| Datum::Null)
+    reset(
+        ctx,
+        "pg_stat_reset",
+        Ask::ResetUses { database },
+        Datum::void(),
+    )
 }
 
 /// `pg_stat_reset_single_table_counters(oid)`: those of a table or of an index.
@@ -37,6 +43,7 @@ pub(crate) fn reset_uses_of(ctx: &StatementContext, relation: u32) -> Result<Dat
         ctx,
         "pg_stat_reset_single_table_counters",
         Ask::ResetUsesOf { relation },
+        Datum::void(),
     )
 }
 
@@ -75,8 +82,8 @@ pub(crate) fn live_rows(ctx: &StatementContext, table: u32) -> Result<Datum> {
     })
 }
 
-/// Answers the time.
-fn reset(ctx: &StatementContext, function: &str, ask: Ask) -> Result<Datum> {
+/// `value`: the function's whole value, once the counts are reset.
+fn reset(ctx: &StatementContext, function: &str, ask: Ask, value: Datum) -> Result<Datum> {
     if !ctx.rights().is_superuser {
         return Err(denied(format!("permission denied for function {function}")));
     }
@@ -85,7 +92,7 @@ fn reset(ctx: &StatementContext, function: &str, ask: Ask) -> Result<Datum> {
     ctx.answer_value(function, || {
         MaybeReady::pending(async move {
             instance.ask_monitors(ask).await;
-            Ok(Datum::TimestampTz(instance.env.clock.wall_micros()))
+            Ok(value)
         })
     })
 }

@@ -52,7 +52,9 @@ static FUNCTIONS: LazyLock<Vec<Function>> = LazyLock::new(|| {
 });
 
 fn type_oid(name: &str) -> Option<u32> {
-    super::type_names::type_oid(name)
+    // The catalogs have texts in the place of such trees, and so have the functions that take them.
+    let is_tree = name.strip_prefix("pg_catalog.").unwrap_or(name) == "pg_node_tree";
+    super::type_names::type_oid(if is_tree { "text" } else { name })
         .or_else(|| Some(crate::query::type_names::built_in(name).ok()?.oid()))
 }
 

@@ -92,13 +92,7 @@ impl Binder<'_> {
 
     /// A condition, which may be false where SQL says NULL; 42804 if it is not boolean.
     pub fn condition(&mut self, expr: &ast::Expr, site: &Site<'_>, what: &str) -> Result<Expr> {
-        if let ast::Expr::InSubquery {
-            expr: row,
-            subquery,
-            negated: false,
-        } = unnested(expr)
-            && let ast::Expr::Tuple(row) = unnested(row)
-        {
+        if let Some((row, subquery)) = row_among(expr) {
             // Here NULL is as good as false, and this DataFusion runs as a join.
             return Ok(self.row_matches(row, Operator::Eq, subquery, site)?.holds);
         }
@@ -107,10 +101,7 @@ impl Binder<'_> {
             op: ast::BinaryOperator::And,
             right,
         } = unnested(expr)
-            && [left, right].iter().any(|side| {
-                matches!(unnested(side), ast::Expr::InSubquery { expr, .. }
-                    if matches!(unnested(expr), ast::Expr::Tuple(_)))
-            })
+            && has_row_among(expr)
         {
             let left = self.deeper(|binder| binder.condition(left, site, what))?;
             let right = self.deeper(|binder| binder.condition(right, site, what))?;
@@ -623,4 +614,46 @@ fn as_any_array(value: Typed) -> Result<Typed> {
     }
     let message = format!("cannot cast type {} to anyarray", value.ty.bare_name());
     Err(Error::new(SqlState::CANNOT_COERCE, message))
+}
+
+/// The parts of `(a, b) IN (query)` or `(a, b) = ANY (query)`.
+fn row_among(condition: &ast::Expr) -> Option<(&[ast::Expr], &ast::Query)> {
+    let (row, query) = match unnested(condition) {
+        ast::Expr::InSubquery {
+            expr,
+            subquery,
+            negated: false,
+        } => (expr, subquery),
+        ast::Expr::AnyOp {
+            left,
+            compare_op: ast::BinaryOperator::Eq,
+            right,
+            ..
+        } => match unnested(right) {
+            ast::Expr::Subquery(query) => (left, query),
+            _ => return None,
+        },
+        _ => return None,
+    };
+    match unnested(row) {
+        ast::Expr::Tuple(row) => Some((row, query)),
+        _ => None,
+    }
+}
+
+/// Whether one of the terms that AND joins is such a comparison.
+fn has_row_among(condition: &ast::Expr) -> bool {
+    let mut terms = vec![condition];
+    while let Some(term) = terms.pop() {
+        match unnested(term) {
+            ast::Expr::BinaryOp {
+                left,
+                op: ast::BinaryOperator::And,
+                right,
+            } => terms.extend([&**left, &**right]),
+            other if row_among(other).is_some() => return true,
+            _ => {}
+        }
+    }
+    false
 }

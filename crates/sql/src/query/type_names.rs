@@ -161,7 +161,7 @@ fn sql_type_with(data_type: &ast::DataType, find: Find<'_>) -> Result<SqlType> {
                 |p| matches!(p, ast::ObjectNamePart::Identifier(i) if i.quote_style.is_some()),
             );
             let mut text = parts.last().cloned().unwrap_or_default();
-            if quoted && matches!(text.as_str(), "char" | "bit") {
+            if (quoted || parts.len() > 1) && matches!(text.as_str(), "char" | "bit") {
                 text = format!("\"{text}\"");
             }
             // `geometry(point, 4326)`: that there is no such type says more.

@@ -63,7 +63,9 @@ impl Session {
         let mut tables = Vec::new();
         let active = self.active_mut()?;
         let has_defined = active.working.is_some();
-        let is_read_only = active.txn.was_begun_read_only();
+        let is_query =
+            matches!(&prepared.plan, Plan::Query { analyzed, .. } if analyzed.locking.is_empty());
+        let only_reads = is_query || active.txn.was_begun_read_only();
         let first = active.first_catalog.clone();
         let own = active.working.iter().flat_map(|it| it.changes.keys());
         let own = Vec::from_iter(own.copied());
@@ -88,10 +90,9 @@ impl Session {
                 let is_retyped = has_other_storage(&before, table);
                 let mut table = Table::clone(table);
                 let new = Vec::from_iter(table.indexes.iter_mut().filter(|it| is_new(&before, it)));
-                // A writer needs the indexes of constraints.
-                let is_needed = |it: &&mut Index| {
-                    has_defined || !is_read_only && (it.unique || it.constraint_oid.is_some())
-                };
+                // After a query that does without them, the transaction fails if it writes (`admit_writes`).
+                let is_needed =
+                    |it: &&mut Index| has_defined || !only_reads && is_of_constraint(it);
                 if before.data_id != table.data_id
                     || before.primary_key.is_some() != table.primary_key.is_some()
                     || new.iter().any(is_needed)
@@ -195,6 +196,11 @@ fn has_other_storage(before: &Table, table: &Table) -> bool {
         // A type that has got labels or attributes reads its older values.
         (old.oid() != new.oid() || matches!(old, SqlType::Numeric(_))) && !same_storage(old, new)
     })
+}
+
+/// Whether a writer needs it.
+pub(super) fn is_of_constraint(index: &Index) -> bool {
+    index.unique || index.constraint_oid.is_some()
 }
 
 /// Whether plans read an index that the table did not have, or not with all its entries.

@@ -527,6 +527,7 @@ pub(super) fn looks_names_up(statement: &Statement) -> bool {
 pub(super) fn prevents_block(statement: &Statement) -> Option<&'static str> {
     match statement {
         _ if is_concurrent_index(statement) => Some("CREATE INDEX CONCURRENTLY"),
+        Statement::Define(it) if syntax::drops_concurrently(it) => Some("DROP INDEX CONCURRENTLY"),
         Statement::Backup(it) if super::backup::stands_alone(it) => Some(it.command()),
         Statement::Maintenance { tag: "VACUUM", .. } => Some("VACUUM"),
         Statement::FinishPrepared { .. } => Some(statement.command()),

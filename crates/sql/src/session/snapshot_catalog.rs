@@ -7,6 +7,7 @@
 //! is being built: it is maintained, and not read.
 
 use super::Session;
+use super::fitting::is_of_constraint;
 use super::transaction::{Active, BlockState};
 use crate::catalog::descriptor::{Descriptor, Table};
 use crate::catalog::{Catalog, store};
@@ -23,6 +24,8 @@ pub(super) struct SnapshotCatalog {
     is_whole: bool,
     /// Of its transaction, which may become another one by ROLLBACK TO or RESET.
     is_read_only: bool,
+    /// The name of a table with a hidden index that writers need.
+    pub lacks_key: Option<String>,
 }
 
 impl SnapshotCatalog {
@@ -82,6 +85,7 @@ impl Session {
                 at,
                 is_whole: true,
                 is_read_only: true,
+                lacks_key: None,
             });
         }
         Ok(())
@@ -97,9 +101,13 @@ impl Session {
             at,
             is_whole: false,
             is_read_only: active.txn.was_begun_read_only(),
+            lacks_key: None,
         });
         let catalog = Arc::make_mut(&mut own.catalog);
         for table in tables {
+            if (table.indexes.iter()).any(|it| !it.valid && is_of_constraint(it)) {
+                own.lacks_key = Some(table.name.clone());
+            }
             if (catalog.table(table.oid)).is_some_and(|it| it.version == table.version) {
                 catalog.put(Descriptor::Table(table));
             }

@@ -89,6 +89,12 @@ impl Session {
         command: &str,
         lock_keys: impl Iterator<Item = &'k [u8]>,
     ) -> Result<()> {
+        let hiding = (self.active.as_ref()).and_then(|it| it.snapshot_catalog.as_ref());
+        if let Some(table) = hiding.and_then(|it| it.lacks_key.as_ref())
+            && !self.is_read_only()
+        {
+            return Err(self.defined_since(table));
+        }
         let Some(schema) = self.temporary.as_ref().filter(|_| self.is_read_only()) else {
             return self.refuse_if_read_only(command);
         };

@@ -30,6 +30,8 @@ pub fn plan(
         return Err(Error::unsupported("INSERT into a function or query"));
     };
     let table = target_table(planner, name, Event::Insert)?;
+    let whole = crate::dml::fields::with_whole_columns(insert, &table)?;
+    let insert = whole.as_ref().unwrap_or(insert);
     let set = PreparedSet::new(planner, &table)?;
     let target = set.get(table.oid)?.clone();
     let alias = insert.table_alias.as_ref().map(|alias| alias.alias.clone());
