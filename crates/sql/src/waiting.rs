@@ -16,7 +16,7 @@ use crate::catalog::descriptor::ObjectId;
 use crate::context::StatementContext;
 use crate::functions::catalog_functions::sizes::Counted;
 use crate::query::subquery_calls::{self, Running};
-use crate::routines::replay::Wanted;
+use crate::routines::replay::{SeenSettings, Wanted};
 use crate::routines::{Callee, Evaluation, trial};
 use futures::TryFutureExt;
 use parking_lot::Mutex;
@@ -58,6 +58,7 @@ pub struct Calls {
     subqueries: Option<Running>,
     /// The answers of routines that are not volatile serve later rows, too.
     keeps_answers: bool,
+    settings: Mutex<Option<SeenSettings>>,
 }
 
 #[derive(Default)]
@@ -117,6 +118,22 @@ impl StatementContext {
         StatementContext {
             calls: Some(Arc::new(calls)),
             ..self.clone()
+        }
+    }
+
+    /// From now on [`StatementContext::current_setting`] answers from these, and adds to them: attempts that begin again must find the
+    /// same rows. Returns those from before.
+    pub fn keep_settings(&self, seen: Option<SeenSettings>) -> Option<SeenSettings> {
+        std::mem::replace(&mut *self.calls.as_ref()?.settings.lock(), seen)
+    }
+
+    /// As SHOW prints it; `None` if it is unknown.
+    pub fn current_setting(&self, name: &str) -> Option<String> {
+        let present = || self.effects.shown_setting(name);
+        let mut kept = self.calls.as_ref().map(|it| it.settings.lock());
+        match kept.as_mut().and_then(|it| it.as_mut()) {
+            Some(seen) => seen.entry(name.into()).or_insert_with(present).clone(),
+            None => present(),
         }
     }
 

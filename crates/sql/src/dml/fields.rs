@@ -62,11 +62,18 @@ pub(super) fn with_whole_columns(insert: &Insert, table: &Table) -> Result<Optio
         return Ok(None);
     }
     let mut whole = insert.clone();
-    let Some(SetExpr::Values(list)) = whole.source.as_mut().map(|it| &mut *it.body) else {
+    let source = whole.source.as_mut().filter(|it| syntax::is_bare(it));
+    let Some(SetExpr::Values(list)) = source.map(|it| &mut *it.body) else {
         return Err(Error::unsupported(
-            "INSERT … SELECT into a field of a column",
+            "INSERT of a query's rows into a field of a column",
         ));
     };
+    let last = fields.iter().rposition(Option::is_some);
+    if list.rows.iter().any(|row| Some(row.content.len()) <= last) {
+        return Err(Error::syntax(
+            "INSERT has more target columns than expressions",
+        ));
+    }
     let names = BTreeSet::from_iter(fields.iter().flatten().map(|(column, ..)| column));
     for row in &mut list.rows {
         let mut records: BTreeMap<&String, Vec<Expr>> = BTreeMap::new();

@@ -23,6 +23,7 @@ use crate::query::Runtime;
 use crate::query::casts::CastUdf;
 use crate::query::planner::AnalyzedQuery;
 use crate::response::{RowChunk, RowSource};
+use crate::rows::Outcome;
 use crate::spool::Spool;
 use conflict::Conflict;
 use futures::StreamExt;
@@ -207,16 +208,7 @@ impl Insert {
                 timer.end(Part::Values(address(&self.source)), rows.len());
             }
             Source::Query { query, casts } => {
-                let mut rows = match query.takes_turns {
-                    true => {
-                        let _loan = ctx.lend(writer.txn);
-                        Rows::new(
-                            runtime.execute(query, params, ctx.clone()).await?.rows,
-                            query,
-                        )
-                    }
-                    false => Rows::of(query, params, ctx, writer.txn, runtime).await?,
-                };
+                let mut rows = Rows::in_turns(query, params, ctx, writer.txn, runtime).await?;
                 loop {
                     let loan = ctx.lend(writer.txn);
                     let Some(values) = rows.next().await? else {
@@ -402,6 +394,33 @@ impl Rows {
         }
         let rows = Spool::collect(set, runtime.kept_rows(), ctx).await?;
         Ok(Rows::new(rows, query))
+    }
+
+    /// The same, but one that calls volatile routines computes each row when it is asked for, if its executor can.
+    async fn in_turns(
+        query: &AnalyzedQuery,
+        params: &[Datum],
+        ctx: &StatementContext,
+        txn: &mut txn::Transaction,
+        runtime: &Runtime,
+    ) -> Result<Rows> {
+        if query.takes_turns {
+            let _loan = ctx.lend(txn);
+            let set = runtime.execute(query, params, ctx.clone()).await?;
+            return Ok(Rows::new(set.rows, query));
+        } else if query.turns.is_some() {
+            let (calls, _loan) = (None, ctx.lend(txn));
+            let own = StatementContext {
+                calls,
+                ..ctx.clone()
+            };
+            if let Outcome::Rows(rows) =
+                Box::pin(query.by_rows(params, &own, runtime).run()).await?
+            {
+                return Ok(Rows::new(rows, query));
+            }
+        }
+        Rows::of(query, params, ctx, txn, runtime).await
     }
 
     pub fn new(source: RowSource, query: &AnalyzedQuery) -> Rows {

@@ -247,7 +247,15 @@ pub(super) fn register(registry: &mut Registry) {
         let (a, keys) = with_second(args)?;
         a.delete_keys(&some_texts(keys)).map(Datum::Jsonb)
     });
-    add(registry, "op #-", &with_keys, J, |_, args| {
-        super::json::changed_at(args, |it, path| it.delete_path(path))
-    });
+    add(
+        registry,
+        "op #-",
+        &with_keys,
+        J,
+        |_, args| match with_second(args)?.0 {
+            Jsonb::Object(pairs) if pairs.is_empty() => Ok(args[0].clone()),
+            Jsonb::Array(items) if items.is_empty() => Ok(args[0].clone()),
+            _ => super::json::changed_at(args, |it, path| it.delete_path(path)),
+        },
+    );
 }

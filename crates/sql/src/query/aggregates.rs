@@ -172,6 +172,13 @@ impl Binder<'_> {
                 key.expr = arguments[0].clone().ordered(texts).expr;
             }
         }
+        // It is the same call, too.
+        for key in order_by.iter_mut().filter(|it| it.expr.is_volatile()) {
+            let mut keys = arguments.iter().map(|it| it.clone().ordered(texts).expr);
+            if let Some(same) = keys.find(|it| *it == key.expr) {
+                key.expr = same;
+            }
+        }
         let shown = |sort: &Sort| {
             arguments
                 .iter()

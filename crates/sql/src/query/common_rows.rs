@@ -107,6 +107,12 @@ impl CommonRows {
         self.queries.lock().is_empty()
     }
 
+    /// Whether DataFusion has begun one of the queries.
+    pub(crate) fn has_batches(&self) -> bool {
+        let queries = self.queries.lock();
+        (queries.iter()).any(|(_, it)| matches!(it, Begun::InBatches(_)))
+    }
+
     pub(crate) fn find(&self, key: &Key) -> Option<Begun> {
         let queries = self.queries.lock();
         let found = queries.iter().find(|(known, _)| known == key);

@@ -195,8 +195,13 @@ pub(super) fn is_routine_call(expr: &Expr) -> bool {
         if FunctionUdf::of(&call.func).is_some_and(|it| it.function.callee.is_some() && it.function.waits()))
 }
 
-pub(crate) fn calls_volatile_routine(plan: &LogicalPlan) -> bool {
+pub(super) fn calls_volatile_routine(plan: &LogicalPlan) -> bool {
     plan_has_call(plan, is_volatile_routine)
+}
+
+/// The same, also in the WITH queries that it reads.
+pub(crate) fn leads_to_volatile_routine(plan: &LogicalPlan) -> bool {
+    leads_to_call(plan, is_volatile_routine)
 }
 
 /// Whether a query, or a WITH query that it reads, takes or releases advisory locks.
@@ -204,7 +209,7 @@ pub(crate) fn has_advisory_call(plan: &LogicalPlan) -> bool {
     leads_to_call(plan, ScalarFunction::is_advisory)
 }
 
-/// [`plan_has_call`], also in the WITH queries that are kept for it.
+/// [`plan_has_call`], also in its LATERAL queries and the WITH queries that are kept for it.
 fn leads_to_call(plan: &LogicalPlan, test: fn(&ScalarFunction) -> bool) -> bool {
     let (mut left, mut seen) = (vec![plan.clone()], BTreeSet::new());
     while let Some(next) = left.pop() {
@@ -212,6 +217,7 @@ fn leads_to_call(plan: &LogicalPlan, test: fn(&ScalarFunction) -> bool) -> bool 
             return true;
         }
         let walked = next.apply_throughout(|node| {
+            left.extend(super::nested::lateral_join_of(node).map(|(_, query, _)| query.clone()));
             if let LogicalPlan::TableScan(scan) = node
                 && let Some(query) = super::common_rows::query_of(&scan.source)
                 && seen.insert(scan.table_name.to_string())

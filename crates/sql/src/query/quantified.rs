@@ -218,6 +218,13 @@ impl Binder<'_> {
                 }
                 part => part?,
             };
+            // It would be computed for the subquery's rows, and not for the outer one.
+            if in_order::has_call(&part.expr, |it| {
+                matches!(it.name, "nextval" | "random" | "random_normal")
+            }) {
+                let what = "a sequence or random number in a row that is compared with a subquery";
+                return Err(Error::unsupported(what).hint("Compute it in a subquery in FROM."));
+            }
             if part.is_unknown()
                 && let Some(common) = comparison_type(&part.ty, &column.ty)
             {

@@ -249,7 +249,8 @@ impl Binder<'_> {
             return Ok(None);
         }
         let value = self.on_trial(|binder| binder.expr(left, site))?;
-        if !super::in_order::has_waiting_call(&value.expr) {
+        // Arrays could not be told apart within another one.
+        if !super::in_order::has_waiting_call(&value.expr) || value.ty.is_array() {
             return Ok(None);
         }
         let arguments = ast::FunctionArguments::Subquery(query.clone());
@@ -402,6 +403,8 @@ impl Binder<'_> {
         }
         let is_constant = routine.volatility != Volatility::Volatile
             && !self.changes_settings
+            // So may a routine that an earlier item of the list calls.
+            && !(self.has_effects && self.calls_routines && site.clause == "SELECT")
             && arguments
                 .iter()
                 .all(|it| without_rows(&it.expr).is_some_and(|it| !it.is_volatile()));

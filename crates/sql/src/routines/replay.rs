@@ -27,6 +27,9 @@ const WANTED: &str = "a call was not made for its attempt";
 #[derive(Default)]
 pub struct Wanted(Mutex<Option<(Arc<Callee>, Row)>>);
 
+/// The values of settings by their names: see [`StatementContext::keep_settings`].
+pub type SeenSettings = FxHashMap<String, Option<String>>;
+
 /// Those of one execution.
 #[derive(Default)]
 pub struct Answers(Mutex<Kept>);

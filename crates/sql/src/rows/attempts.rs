@@ -88,6 +88,10 @@ impl<'a> Attempts<'a> {
             _ if !self.has_acted => stop,
             Stop::Failed(_) => stop,
             Stop::TooMuchMemory => Error::new(SqlState::OUT_OF_MEMORY, "out of memory").into(),
+            Stop::BegunInBatches => {
+                let what = "a WITH query that RETURNING or ON CONFLICT reads before the volatile source of its INSERT";
+                Error::unsupported(what).into()
+            }
             _ => Error::internal("a query was given up after its calls").into(),
         })
     }

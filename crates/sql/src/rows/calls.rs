@@ -40,6 +40,8 @@ pub struct Calls {
     pub once: BTreeMap<usize, (Node, usize)>,
     /// A LIMIT or EXISTS may spare calls that act.
     pub ends_early: bool,
+    /// A reader may stop before the last row of a pulled WITH query, which other parts of the statement could not go on with.
+    pub stops_in_common: bool,
 }
 
 #[derive(Clone, Default)]
@@ -92,6 +94,7 @@ impl Calls {
                 marks: vec![Mark::default(); nodes],
                 once: BTreeMap::new(),
                 ends_early: false,
+                stops_in_common: false,
             },
             acts: !written.is_empty(),
             unplaced: written,
@@ -127,7 +130,7 @@ struct Search {
     calls: Calls,
     acts: bool,
     unplaced: Sites,
-    /// How many calls that act it has come to.
+    /// How many calls that act it has come to, but for those of queries that run once.
     placed: usize,
     /// The first nodes of subqueries and WITH queries, which several nodes may have.
     seen: BTreeSet<usize>,
@@ -150,10 +153,14 @@ impl Search {
     }
 
     fn output(&mut self, output: &Output, place: Place) -> Option<bool> {
-        match self.seen.insert(output.node.id) {
-            true => self.node(&output.node, place),
-            false => Some(self.calls.is_pulled(&output.node)),
+        if !self.seen.insert(output.node.id) {
+            return Some(self.calls.is_pulled(&output.node));
         }
+        let (placed, is_pulled) = (self.placed, self.node(&output.node, place));
+        if !place.is_repeated {
+            self.placed = placed;
+        }
+        is_pulled
     }
 
     /// Attempts run scans, groupings and hash tables. They replay the calls that come before the first row (`routines::replay`).
@@ -253,13 +260,15 @@ impl Search {
             Operator::Step(step, input) => self.input(step, input, place),
             Operator::Source(Source::Common(output, ..)) => {
                 let is_repeated = false;
-                self.output(
+                let is_pulled = self.output(
                     output,
                     Place {
                         is_repeated,
                         ..place
                     },
-                )
+                )?;
+                self.calls.stops_in_common |= is_pulled && place.may_stop;
+                Some(is_pulled)
             }
             Operator::Source(Source::Recursion { start, step, .. }) => {
                 let is_repeated = true;
@@ -267,7 +276,8 @@ impl Search {
                     is_repeated,
                     ..place
                 };
-                Some(self.output(start, place)? | self.output(step, in_rounds)?)
+                // It may be endless, and attempts make all rows of a WITH query. After a call that acts they could not give up.
+                Some(self.output(start, place)? | self.output(step, in_rounds)? | self.acts)
             }
             _ => inputs_of(node).try_fold(false, |any, it| Some(self.node(it, place)? || any)),
         }

@@ -5,6 +5,7 @@
 //! [`PATIENCE`] times what DataFusion would is left to that.
 
 use super::attempts::Attempts;
+use super::calls::Calls;
 use super::planner::{Plan, Planned, Planner};
 use super::run::reads::Reads;
 use super::run::{Answer, Given, Limits, Stop};
@@ -190,10 +191,17 @@ impl<'a> Request<'a> {
     /// after them.
     fn may_pull(&self, plan: &Plan, of: &RowPlans) -> bool {
         let (query, parts, queue) = (self.query, self.ctx.parts.as_ref(), self.ctx.queue.as_ref());
-        let is_lent = || queue.is_none_or(|it| !it.lent.lock().has_ended());
+        // A reader that does not take turns may lend the transaction only for the rows of DataFusion, which come later.
+        let is_lent =
+            || query.turns.is_some() || queue.is_none_or(|it| !it.lent.lock().has_ended());
         let is_whole = self.rows == usize::MAX && std::ptr::eq(of, Arc::as_ptr(&query.row_plans));
-        plan.calls.is_some()
-            && (of.tables().common.is_empty() || parts.is_none_or(|it| it.common_rows().is_none()))
+        let common = parts.and_then(|it| it.common_rows());
+        let can_share = |calls: &Calls| {
+            common.is_none_or(|all| {
+                of.tables().common.is_empty() || !calls.stops_in_common && !all.has_batches()
+            })
+        };
+        plan.calls.as_ref().is_some_and(can_share)
             && (!plan.acts || is_whole && (!plan.calls_routines || is_lent()))
     }
 

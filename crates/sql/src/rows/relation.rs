@@ -102,6 +102,21 @@ impl Relation {
         }
     }
 
+    /// Whether it acts other than by WITH queries. Those make the same calls however they are read.
+    pub fn acts_itself(&self) -> bool {
+        self.acts
+            && match &self.kind {
+                Kind::Source(source, _) => !matches!(source, Source::Common(..)),
+                Kind::Join(join) => join.members.iter().any(|it| it.relation.acts_itself()),
+                Kind::Step(step, input) => {
+                    step.values().iter().any(|it| it.acts) || input.acts_itself()
+                }
+                Kind::Ordered(_, input) | Kind::Barrier(input) => input.acts_itself(),
+                Kind::Union(parts, _) => parts.iter().any(|(part, _)| part.acts_itself()),
+                Kind::Table { .. } | Kind::Catalog(_) => false,
+            }
+    }
+
     pub fn new(kind: Kind, slots: Range<Slot>) -> Relation {
         let mut reads = Vec::new();
         match &kind {

@@ -26,7 +26,7 @@ impl Planner<'_> {
             return Err("a full join whose side reads an outer row");
         }
         // No condition reaches the sides, so they would make too many calls.
-        if sides.iter().any(|(side, _)| side.acts) {
+        if sides.iter().any(|(side, _)| side.acts_itself()) {
             return Err(super::REPEATED);
         }
         let [left, right] = sides.map(|side| self.run_once(side, Demand::ALL));

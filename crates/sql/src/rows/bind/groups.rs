@@ -136,17 +136,17 @@ impl Planner<'_> {
         {
             return Err(AGGREGATE);
         }
+        let filter = call.params.filter.as_ref();
+        let filter = filter.map(|it| self.value(it, scope)).transpose()?;
+        let arguments = self.slots_of(&call.params.args, scope, &mut inputs)?;
+        // A key that repeats an argument has its value, also if that is volatile.
+        let known = Vec::from_iter(call.params.args.iter().zip(arguments.iter().copied()));
         Ok(Aggregate {
             name: call.func.name().into(),
             function: RowAggregate::of(&call.func, returns.clone()).ok_or(AGGREGATE)?,
-            filter: call
-                .params
-                .filter
-                .as_ref()
-                .map(|it| self.value(it, scope))
-                .transpose()?,
-            arguments: self.slots_of(&call.params.args, scope, &mut inputs)?,
-            order: self.order_of(&call.params.order_by, scope, &mut inputs)?,
+            filter,
+            order: self.order_of(&call.params.order_by, &known, scope, &mut inputs)?,
+            arguments,
             is_distinct,
             slot: self.slot(returns, Origin::Computed),
             inputs,
@@ -205,7 +205,7 @@ impl Planner<'_> {
             .into_iter()
             .map(Order::ascending)
             .collect();
-        order.extend(self.order_of(&params.order_by, scope, computed)?);
+        order.extend(self.order_of(&params.order_by, &[], scope, computed)?);
         let origin = match (&function, &order[..params.partition_by.len()]) {
             (WindowFunction::RowNumber | WindowFunction::Rank, [key]) => {
                 self.rows_per_value(key.slot)

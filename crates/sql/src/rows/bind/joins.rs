@@ -42,7 +42,7 @@ impl Planner<'_> {
             return Ok((restricted(input, Vec::new()).0, scope.1));
         }
         let (may_repeat, is_closed) = (
-            !self.is_volatile(&input) && !input.acts,
+            !self.is_volatile(&input) && !input.acts_itself(),
             input.reads.is_empty(),
         );
         let terms = split_conjunction(condition);
@@ -228,11 +228,11 @@ impl Planner<'_> {
             _ if !volatile.is_empty() => return Err(REPEATED),
             // What WHERE says of the other side's keys would not spare it any calls.
             (JoinType::Left, _)
-                if right.acts && right.reads.is_empty() && !conditions.is_empty() =>
+                if right.acts_itself() && right.reads.is_empty() && !conditions.is_empty() =>
             {
                 return Err(REPEATED);
             }
-            (JoinType::Right, _) if left.acts => return Err(REPEATED),
+            (JoinType::Right, _) if left.acts_itself() => return Err(REPEATED),
             (JoinType::Left, []) => self.joined(left, right, conditions, true),
             (JoinType::Right, []) => self.joined(right, left, conditions, true),
             _ => return Err("a join of another kind"),

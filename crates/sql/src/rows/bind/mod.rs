@@ -182,9 +182,11 @@ impl Planner<'_> {
         Ok((self.over(input, Step::Compute(computed)), columns))
     }
 
+    /// `known`: expressions that have their slots already.
     fn order_of(
         &mut self,
         keys: &[SortExpr],
+        known: &[(&Expr, Slot)],
         scope: &Scope,
         computed: &mut Computed,
     ) -> Planned<Vec<Order>> {
@@ -192,7 +194,10 @@ impl Planner<'_> {
             let (value, texts) = ordered_value(&key.expr);
             Ok(Order {
                 texts,
-                slot: self.slot_of(value, scope, computed)?,
+                slot: match known.iter().find(|it| it.0 == value && value.is_volatile()) {
+                    Some((_, slot)) => *slot,
+                    None => self.slot_of(value, scope, computed)?,
+                },
                 ascending: key.asc,
                 nulls_first: key.nulls_first,
             })
@@ -212,7 +217,7 @@ impl Planner<'_> {
             return Ok((input, Vec::new()));
         }
         let mut computed = Vec::new();
-        let mut order = self.order_of(keys, scope, &mut computed)?;
+        let mut order = self.order_of(keys, &[], scope, &mut computed)?;
         // The select list would lie below the keys, and so below the sort.
         let acts = |(_, it): &(Slot, Arc<Value>)| it.acts;
         let list_acts =

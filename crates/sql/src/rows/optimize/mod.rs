@@ -21,13 +21,14 @@ mod windows;
 
 use super::cost::{self, Estimate};
 use super::plan::{Node, Operator, Order, Source, Step};
-use super::planner::Planner;
+use super::planner::{Origin, Planner};
 use super::relation::{Kind, Relation};
 use super::value::{Conditions, Slot, Test, Value};
+use crate::direct::Scalar;
 use crate::query::term_order::Risk;
 use std::borrow::Cow;
 use std::sync::Arc;
-use types::Datum;
+use types::{Datum, SqlType};
 pub(super) use unique::has_one_row;
 
 /// Planning gives up after so many: some tens of milliseconds.
@@ -286,12 +287,23 @@ impl Planner<'_> {
         });
         let input = self.best(relation, &fixed, Demand::ALL)?;
         let (equal, others) = split(&varying, |it| it.sides(own).is_some());
-        let (keys, probes) = equal
+        let (mut keys, probes): (Vec<_>, _) = equal
             .iter()
             .filter_map(|it| it.sides(own))
             .map(|(key, probe)| (key.clone(), probe.clone()))
             .unzip();
+        // Calls get a step of their own, which can be pulled.
+        let mut calls = Vec::new();
+        for key in keys.iter_mut().filter(|it: &&mut Scalar| it.waits()) {
+            let slot = self.slot(SqlType::Unknown, Origin::Computed);
+            let call = std::mem::replace(key, Scalar::Column(slot));
+            calls.push((slot, Arc::new(Value::new(call, Vec::new()))));
+        }
         let all = input.estimate;
+        let input = match calls.is_empty() {
+            true => input,
+            false => input.then(Step::Compute(calls), all),
+        };
         let rows = all.rows * self.selectivity(&equal, relation, all.rows);
         let estimate = Estimate {
             rows,

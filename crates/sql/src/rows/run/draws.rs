@@ -5,6 +5,7 @@
 
 use super::{Execution, Flow};
 use crate::direct::Scalar;
+use crate::routines::replay::SeenSettings;
 use crate::rows::value::Slot;
 use rustc_hash::FxHashMap;
 use types::{Datum, Row};
@@ -16,6 +17,8 @@ const OF_THE_CLOCK: [&str; 2] = ["clock_timestamp", "uuidv7"];
 #[derive(Default)]
 pub struct Draws {
     drawn: FxHashMap<Slot, Drawn>,
+    /// What they have found by `current_setting`, where a routine may change that between two batches.
+    pub(super) settings: SeenSettings,
 }
 
 #[derive(Default)]

@@ -61,6 +61,10 @@ pub(super) fn attempt<T>(
     let (given, reads) = attempts.for_attempt();
     let tables = (carried.states.clone(), carried.results.clone());
     let counts = (carried.work, carried.spared);
+    let seen = plan
+        .follows_settings
+        .then(|| std::mem::take(&mut draws.settings));
+    given.ctx.keep_settings(seen);
     let mut execution = Execution::new(plan, &given, reads, draws, limits, std::mem::take(carried));
     execution.pulled = Some(pulled);
     if has_acted {
@@ -70,6 +74,7 @@ pub(super) fn attempt<T>(
     let flow = execution.ended(flow, counts.0);
     let measured = execution.stopwatch.finish();
     *carried = execution.into_carried();
+    draws.settings = given.ctx.keep_settings(None).unwrap_or_default();
     if flow.is_err() {
         (
             (carried.states, carried.results),

@@ -185,9 +185,10 @@ impl<'p> Cursor<'p> {
                 run.restore(columns, &row);
                 Ok(run.ctx.pace().await.map(|()| true)?)
             }
-            (State::Common(given), Operator::Source(Source::Common(output, columns, _))) => {
+            (State::Common(given), Operator::Source(Source::Common(output, columns, key))) => {
                 *given += 1;
-                run.common_row(output, *given - 1, columns, want).await
+                run.common_row((output, key.as_ref()), *given - 1, columns, want)
+                    .await
             }
             (State::Recursion(recursion), _) => recursion.next(run).await,
             _ => unreachable!("a cursor has the state of its node"),

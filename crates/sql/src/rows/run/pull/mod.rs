@@ -241,8 +241,7 @@ impl Subtree {
     async fn gather<'p>(&mut self, node: &'p Node, want: Want, run: &mut Pulling<'_, 'p>) -> Flow {
         let (given, skipped) = (&run.mark(node).given, self.gathered);
         let (batch, most) = match skipped {
-            // A later batch might see other settings, and so other first rows.
-            _ if want.rows == usize::MAX || run.plan.follows_settings => (Batch::All, usize::MAX),
+            _ if want.rows == usize::MAX => (Batch::All, usize::MAX),
             0 => (
                 Batch::Next {
                     skipped,

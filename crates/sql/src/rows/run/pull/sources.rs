@@ -3,11 +3,13 @@
 use super::Pulling;
 use super::cursors::{Cursor, Want};
 use crate::query::KeptRows;
+use crate::query::common_rows::{Begun, CommonRows, Key, Whole};
 use crate::rows::plan::{Output, Source};
-use crate::rows::run::Flow;
 use crate::rows::run::kept::{Rows, Table};
+use crate::rows::run::{Flow, Stop};
 use crate::rows::value::Slot;
 use std::sync::Arc;
+use types::Datum;
 
 /// A query that runs once for all its readers.
 pub(super) struct Common<'p> {
@@ -37,29 +39,22 @@ impl<'p> Pulling<'_, 'p> {
     /// Puts the row that follows `number` others into `columns`. Returns whether there is one.
     pub(super) async fn common_row(
         &mut self,
-        output: &'p Output,
+        (output, key): (&'p Output, Option<&Key>),
         number: usize,
         columns: &[Slot],
         want: Want,
     ) -> Flow<bool> {
-        let mut common = self
-            .common
-            .remove(&output.node.id)
-            .unwrap_or_else(|| Common {
-                cursor: Some(Cursor::new(&output.node, want)),
-                rows: Rows::new(output.columns.len()),
-                memory: self.ctx.large_values.kept_rows(),
-            });
-        if let Some(cursor) = common
-            .cursor
-            .as_mut()
-            .filter(|_| number == common.rows.count)
-        {
+        let mut common = match self.common.remove(&output.node.id) {
+            Some(common) => common,
+            None => self.begin_common(output, key, want)?,
+        };
+        if let Some(cursor) = (common.cursor.as_mut()).filter(|_| number == common.rows.count) {
             if cursor.next(self).await? {
                 self.hold(&mut common.memory, self.values(&output.columns))?;
                 common.rows.push(self.values(&output.columns));
             } else {
                 common.cursor = None;
+                self.share(key, &common.rows)?;
             }
         }
         let has_row = number < common.rows.count;
@@ -68,6 +63,40 @@ impl<'p> Pulling<'_, 'p> {
         }
         self.common.insert(output.node.id, common);
         Ok(self.ctx.pace().await.map(|()| has_row)?)
+    }
+
+    /// With the rows that another part of the statement has made, if any has.
+    fn begin_common(&self, output: &'p Output, key: Option<&Key>, want: Want) -> Flow<Common<'p>> {
+        let mut common = Common {
+            cursor: None,
+            rows: Rows::new(output.columns.len()),
+            memory: self.ctx.large_values.kept_rows(),
+        };
+        match self.shared().zip(key).and_then(|(all, key)| all.find(key)) {
+            None => common.cursor = Some(Cursor::new(&output.node, want)),
+            Some(Begun::Whole(whole)) => {
+                for row in &whole.rows {
+                    self.hold(&mut common.memory, row.iter())?;
+                    common.rows.push(row);
+                }
+            }
+            Some(Begun::InBatches(_)) => return Err(Stop::BegunInBatches),
+        }
+        Ok(common)
+    }
+
+    /// Leaves all rows of a query for the other parts of the statement.
+    fn share(&self, key: Option<&Key>, rows: &Rows) -> Flow {
+        if let Some((all, key)) = self.shared().zip(key) {
+            let rows = rows.iter().map(<[Datum]>::to_vec).collect();
+            let whole = Whole::new(rows, self.ctx).map_err(|_| Stop::TooMuchMemory)?;
+            all.add(key, Begun::Whole(Arc::new(whole)));
+        }
+        Ok(())
+    }
+
+    fn shared(&self) -> Option<Arc<CommonRows>> {
+        self.ctx.parts.as_ref()?.common_rows()
     }
 }
 
@@ -80,7 +109,7 @@ impl<'p> Recursion<'p> {
             columns,
         } = source
         else {
-            unreachable!("other sources make no calls");
+            unreachable!("other sources are not pulled");
         };
         Recursion {
             term: start,
