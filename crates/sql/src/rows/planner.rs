@@ -197,6 +197,7 @@ impl Planner<'_> {
             + batch_rows.values().sum::<f64>() * cost::BATCH_ROW
             + batch_tests.iter().filter_map(tested).sum::<f64>()
             + batch_sorts.values().sum::<f64>()
+            + calls.as_ref().map_or(0.0, |_| output.node.call_work(1.0))
             + output.pair_work;
         Ok(Plan {
             output,

@@ -36,7 +36,8 @@ impl Planner<'_> {
         // DataFusion takes an equality out of alternatives that all have it.
         let may_hash = |it: &Value| match &it.scalar {
             Scalar::Or(alternatives) => alternatives.iter().all(|it| matches!(it, Scalar::And(_))),
-            _ => it.sides(own).is_some(),
+            // A join cannot wait for its key.
+            other => it.sides(own).is_some() && !other.waits(),
         };
         let (before_pairs, tests) = split(conditions, |it| !is_joining(it) || may_hash(it));
         let rows = all * self.selectivity(&before_pairs, table, all);
@@ -60,7 +61,9 @@ impl Planner<'_> {
     }
 
     fn of_pair(&self, condition: &Value) -> f64 {
-        if !matches!(condition.scalar, Scalar::Call { .. }) {
+        if condition.scalar.waits() {
+            return cost::ROUTINE;
+        } else if !matches!(condition.scalar, Scalar::Call { .. }) {
             return cost::BATCH_PAIR;
         }
         let columns = condition.reads.iter().filter_map(|it| self.column(*it));
@@ -153,6 +156,23 @@ impl Node {
             _ => 0.0,
         });
         of_parts + loops * self.pair_work
+    }
+
+    /// The work of its calls of routines, if it runs so often. DataFusion has that too. Subqueries and WITH queries do not count.
+    pub fn call_work(&self, loops: f64) -> f64 {
+        let for_each_row = |node: &Node| loops * node.estimate.rows.max(1.0);
+        crate::rows::with_stack(|| match &self.operator {
+            Operator::Loop { outer, inner, .. } => {
+                outer.call_work(loops) + inner.call_work(for_each_row(outer))
+            }
+            Operator::Step(Step::Hash { .. }, input) => input.call_work(1.0),
+            Operator::Step(step, input) => {
+                let calls = step.values().iter().filter(|it| it.scalar.waits()).count();
+                input.call_work(loops) + for_each_row(input) * calls as f64 * cost::ROUTINE
+            }
+            Operator::Union(parts, _) => parts.iter().map(|it| it.0.call_work(loops)).sum(),
+            _ => 0.0,
+        })
     }
 
     /// Of how many rows each of its arrays or documents was collected; 0 if it has none.
