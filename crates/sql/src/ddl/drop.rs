@@ -7,7 +7,7 @@ mod schema;
 
 pub(super) use index::{drop_orphaned_foreign_keys, drop_secondary_index, drop_views_of_key};
 pub(super) use plan::{Plan, drop_defaults_of};
-pub(super) use schema::remove_schema;
+pub(super) use schema::{empty_schema, remove_schema};
 
 use super::context::{DdlContext, is_built_in_schema, wrong_kind};
 use super::names::{object_name, simple_name};

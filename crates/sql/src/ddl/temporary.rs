@@ -179,11 +179,12 @@ pub async fn remove(d: &mut DdlContext<'_>, schema: ObjectId) -> Result<()> {
     Ok(())
 }
 
-/// DISCARD TEMP: the session's schema stays, empty.
-pub async fn discard(d: &mut DdlContext<'_>, oid: ObjectId) -> Result<()> {
-    let Some(schema) = d.catalog.descriptor(oid) else {
-        return Ok(());
-    };
-    remove(d, oid).await?;
-    d.put(schema)
+/// DISCARD TEMP: the session's schema stays, empty. So do the plans that have only looked into it.
+pub async fn discard(d: &mut DdlContext<'_>, schema: ObjectId) -> Result<()> {
+    if let Some(schema) = d.catalog.schema(schema).cloned() {
+        let notices = d.notices.len();
+        drop::empty_schema(d, &schema, true).await?;
+        d.notices.truncate(notices);
+    }
+    Ok(())
 }

@@ -101,7 +101,7 @@ fn carried(plan: &LogicalPlan, name: &str) -> DfResult<Option<(LogicalPlan, Colu
             fetch: Some(_),
             input,
             ..
-        }) if super::in_order::has_effects(input) => {
+        }) if super::in_order::is_needed(input) => {
             let is_sorted = carried(input, name)?.is_some();
             let numbered = is_sorted.then(|| with_number(plan.clone(), row_number(), name));
             return Ok(numbered

@@ -187,7 +187,7 @@ pub(super) const ABSENT: &[Definition] = &[
         Kind::Fixed,
         "400000000",
     ),
-    silent("autovacuum_naptime", Kind::Fixed, "0"),
+    silent("autovacuum_naptime", Kind::Fixed, "1min"),
     silent("autovacuum_vacuum_cost_delay", Kind::Fixed, "0"),
     silent("autovacuum_vacuum_cost_limit", Kind::Fixed, "-1"),
     silent("autovacuum_vacuum_insert_scale_factor", Kind::Fixed, "0.2"),

@@ -37,6 +37,18 @@ pub(in crate::ddl) async fn remove_schema(
     schema: &Schema,
     cascade: bool,
 ) -> Result<()> {
+    let schema = d.lock_schema(schema.oid, txn::kv::LockMode::Update).await?;
+    empty_schema(d, &schema, cascade).await?;
+    d.free_name(NameKind::Schema, d.database, &schema.name)
+        .await?;
+    d.remove(schema.oid)
+}
+
+pub(in crate::ddl) async fn empty_schema(
+    d: &mut DdlContext<'_>,
+    schema: &Schema,
+    cascade: bool,
+) -> Result<()> {
     let name = &schema.name;
     let schema = d.lock_schema(schema.oid, txn::kv::LockMode::Update).await?;
     let mut plan = Plan::default();
@@ -126,8 +138,5 @@ pub(in crate::ddl) async fn remove_schema(
         of_types.add(d, named, &mut plan)?;
     }
     plan.execute(d, &format!("schema {name}"), cascade).await?;
-    of_types.drop(d).await?;
-    d.free_name(NameKind::Schema, d.database, &schema.name)
-        .await?;
-    d.remove(schema.oid)
+    of_types.drop(d).await
 }

@@ -3,6 +3,7 @@
 use crate::direct::Scalar;
 use crate::direct::scalar::Truth;
 use crate::functions::comparison::Comparison;
+use crate::rows::calls::has_acting_call;
 use crate::rows::value::{Slot, Subquery, Value};
 
 /// The expression with those of the subqueries that it reads. One is listed again for each place that may be reached without the
@@ -10,6 +11,7 @@ use crate::rows::value::{Slot, Subquery, Value};
 pub fn guarded(scalar: Scalar, subqueries: &[Subquery]) -> Value {
     let mut walk = Walk {
         subqueries,
+        acts: (subqueries.iter().filter_map(Subquery::query)).any(|(_, query)| query.acts),
         guards: Vec::new(),
         known: Vec::new(),
         runs: Vec::new(),
@@ -22,6 +24,8 @@ pub fn guarded(scalar: Scalar, subqueries: &[Subquery]) -> Value {
 
 struct Walk<'a> {
     subqueries: &'a [Subquery],
+    /// One of them has a call that acts.
+    acts: bool,
     /// What holds, or does not, wherever the present part is looked at.
     guards: Vec<(Scalar, bool)>,
     /// The subqueries that have run by then, each with the number of those guards under which it has.
@@ -69,7 +73,16 @@ impl Walk<'_> {
                 }
                 otherwise.iter().for_each(|it| self.visit(it));
             }
-            other => (other.clone().parts().into_iter()).for_each(|part| self.visit(part)),
+            other => {
+                for part in other.clone().parts() {
+                    self.visit(part);
+                    // A guard that always holds makes its calls before those of the subqueries behind it.
+                    if self.acts && has_acting_call(part) {
+                        let never = vec![is(Truth::Null, part), Scalar::Constant(false.into())];
+                        self.guards.push((Scalar::And(never), false));
+                    }
+                }
+            }
         }
         self.keep_guards(outer);
     }

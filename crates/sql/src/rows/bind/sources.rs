@@ -92,7 +92,9 @@ impl Planner<'_> {
         let query = common_rows::query_of(&scan.source)?;
         let name = scan.table_name.to_string();
         let is_only = (self.common.iter()).any(|it| it.name == name && it.readers == 1);
-        (is_only && self.made.scopes.is_empty() && has_advisory_call(query)).then_some(query)
+        // Another part of its statement may read it, too.
+        let is_alone = self.ctx.parts.is_none() && self.made.scopes.is_empty();
+        (is_only && is_alone && has_advisory_call(query)).then_some(query)
     }
 
     /// Rows that the statement makes itself.

@@ -7,6 +7,7 @@ mod cursors;
 mod draws;
 mod groups;
 mod kept;
+mod limit;
 mod merge;
 mod nearest;
 mod pull;
@@ -21,12 +22,12 @@ mod values;
 mod windows;
 
 use super::cost;
-use super::plan::{Limit, Node, Operator, Step};
+use super::plan::{Node, Operator, Step};
 use super::planner::Plan;
 use super::value::{Slot, Value};
 use crate::catalog::descriptor::ObjectId;
 use crate::context::StatementContext;
-use crate::direct::{Scalar, copy, limits};
+use crate::direct::{Scalar, copy};
 use crate::explain::Measured;
 use crate::monitor::Use;
 use crate::query::KeptRows;
@@ -35,11 +36,11 @@ use crate::response::RowSource;
 pub use draws::Draws;
 pub use kept::{HashIndex, hash_of};
 use kept::{Held, Rows, Table};
+use limit::range_of;
 pub(super) use pull::pull;
 use reads::Reads;
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
-use std::ops::Range;
 use std::sync::Arc;
 use stopwatch::Stopwatch;
 use types::{Datum, Error, Row, SqlType};
@@ -160,15 +161,6 @@ struct Carried {
     spared: f64,
 }
 
-/// How far a LIMIT has come.
-struct Counter {
-    /// The numbers of the rows that it lets through.
-    wanted: Range<usize>,
-    seen: usize,
-    /// Under WITH TIES, of the last of those.
-    last: Row,
-}
-
 /// The work after which an attempt stops.
 #[derive(Clone, Copy)]
 pub struct Limits {
@@ -198,43 +190,6 @@ impl Carried {
             ..Carried::default()
         }
     }
-}
-
-impl Counter {
-    fn new(wanted: Range<usize>) -> Counter {
-        let (seen, last) = (0, Row::new());
-        Counter { wanted, seen, last }
-    }
-
-    fn wants_more(&self, limit: &Limit) -> bool {
-        !self.wanted.is_empty() && (self.seen < self.wanted.end || limit.ties.is_some())
-    }
-
-    /// Whether the present row goes on. `None`: nor does a later one.
-    #[inline]
-    fn passes(&mut self, limit: &Limit, slots: &[Datum], types: &[SqlType]) -> Option<bool> {
-        self.seen += 1;
-        if let Some(ties) = &limit.ties {
-            if self.seen == self.wanted.end {
-                self.last.extend(ties.iter().map(|it| slots[*it].clone()));
-            } else if !kept::are_same(ties, &self.last, slots, types) {
-                return None;
-            }
-        }
-        Some(self.seen > self.wanted.start)
-    }
-}
-
-/// The numbers of the rows that it lets through.
-fn range_of(limit: &Limit, slots: &[Datum], ctx: &StatementContext) -> types::Result<Range<usize>> {
-    let [skip, fetch] = [&limit.skip, &limit.fetch].map(|it| {
-        it.as_ref()
-            .map(|it| it.eval(slots, slots, ctx).map(Scalar::Constant))
-            .transpose()
-    });
-    let (skip, fetch) = limits(skip?.as_ref(), fetch?.as_ref(), &[], ctx)?;
-    let first = if limit.gives_skipped { 0 } else { skip };
-    Ok(first..skip.saturating_add(fetch.unwrap_or(usize::MAX)))
 }
 
 /// An attempt at a whole plan that has no calls that act.
@@ -513,22 +468,6 @@ impl<'e> Execution<'e> {
             }
             Step::Hash { keys, probes, .. } => self.probe(node, keys, probes, input, consumer),
         }
-    }
-
-    fn limit(&mut self, limit: &Limit, input: &Node, consumer: Consumer<'_, 'e>) -> Flow {
-        self.compute(&limit.inputs)?;
-        let mut counter = Counter::new(range_of(limit, &self.slots, self.ctx)?);
-        if !counter.wants_more(limit) {
-            return Ok(());
-        }
-        self.run_while(input, &mut |it| {
-            match counter.passes(limit, &it.slots, it.types) {
-                Some(true) => consumer(it)?,
-                Some(false) => {}
-                None => return Ok(false),
-            }
-            Ok(counter.wants_more(limit))
-        })
     }
 
     /// Runs a node until the consumer says `false`.

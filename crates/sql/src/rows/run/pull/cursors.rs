@@ -3,8 +3,9 @@
 use super::sources::{Recursion, Seen};
 use super::{Pulling, Subtree};
 use crate::rows::plan::{Node, Operator, Source, Step};
+use crate::rows::run::Flow;
+use crate::rows::run::limit::Counter;
 use crate::rows::run::sources::{Set, next_elements};
-use crate::rows::run::{Counter, Flow};
 use futures::future::BoxFuture;
 use types::Datum;
 

@@ -58,8 +58,8 @@ impl<'p> Pulling<'_, 'p> {
         Ok(range)
     }
 
-    fn begin_row(&mut self) -> Box<StatementContext> {
-        let new = || Box::new(self.ctx.for_pulled_rows(!self.plan.acts));
+    fn begin_row(&mut self) -> Arc<StatementContext> {
+        let new = || Arc::new(self.ctx.for_pulled_rows(!self.plan.acts));
         let ctx = self.contexts.pop().unwrap_or_else(new);
         ctx.begin_row();
         ctx.expect_rows(self.rows_left);

@@ -29,6 +29,7 @@ use crate::spool::Spool;
 use cursors::{Cursor, Want};
 use rustc_hash::FxHashMap;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use types::{Datum, Row};
 
 /// One execution.
@@ -42,7 +43,7 @@ struct Pulling<'r, 'p> {
     /// By their first nodes.
     common: FxHashMap<usize, sources::Common<'p>>,
     /// Contexts for the calls of a row that are not in use. A subquery's rows take one of their own.
-    contexts: Vec<Box<StatementContext>>,
+    contexts: Vec<Arc<StatementContext>>,
     /// Of the last batch, with the present one.
     rows_left: usize,
     /// The work when it last let others go first.
