@@ -119,6 +119,7 @@ const DIFFERENT: &[(&str, &str)] = &[
     ("staged.items", "a table beside its namesake has an alias"),
     ("USING other.", "the same"),
     ("LIKE ANY", "LIKE is an operator like others"),
+    ("SET setting =", "an UPDATE of pg_settings is a query"),
     (
         "(VALUES (7))",
         "VALUES in parentheses is a query, not a function",
