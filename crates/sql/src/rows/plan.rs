@@ -31,7 +31,7 @@ pub struct Node {
     pub pair_work: f64,
     /// The slots that it must provide. While the plan is made, all that it could; then those that are read.
     pub slots: Vec<Slot>,
-    /// All slots that may be read after it. Only sets, the last nodes of queries, and plans with calls note them.
+    /// All slots that may be read after it.
     pub needed: Vec<Slot>,
 }
 
@@ -420,10 +420,8 @@ impl Node {
     }
 
     /// Numbers the nodes, and takes out what is not `needed` by those that get its rows. Adds what it needs itself.
-    pub fn finish(&mut self, needed: &mut Vec<Slot>, nodes: &mut usize, has_calls: bool) {
-        if has_calls || matches!(self.operator, Operator::Step(Step::Unnest { .. }, _)) {
-            self.needed.clone_from(needed);
-        }
+    pub fn finish(&mut self, needed: &mut Vec<Slot>, nodes: &mut usize) {
+        self.needed.clone_from(needed);
         self.id = *nodes;
         *nodes += 1;
         if let Operator::Step(step, _) = &mut self.operator {
@@ -447,10 +445,10 @@ impl Node {
                 }
             }
             Operator::Source(source) => source.collect_reads(needed),
-            Operator::Step(_, input) => input.finish(needed, nodes, has_calls),
+            Operator::Step(_, input) => input.finish(needed, nodes),
             Operator::Loop { outer, inner, .. } => {
-                inner.finish(needed, nodes, has_calls);
-                outer.finish(needed, nodes, has_calls);
+                inner.finish(needed, nodes);
+                outer.finish(needed, nodes);
             }
             Operator::Union(parts, columns) => {
                 let kept: Vec<usize> = (0..columns.len())
@@ -460,7 +458,7 @@ impl Node {
                 for (part, own) in parts {
                     *own = kept.iter().map(|at| own[*at]).collect();
                     needed.extend(&*own);
-                    part.finish(needed, nodes, has_calls);
+                    part.finish(needed, nodes);
                 }
             }
         }

@@ -240,9 +240,7 @@ impl Planner<'_> {
     ) -> Planned<Output> {
         let relation = self.rewritten(relation, &columns);
         let mut node = self.best(&relation, &[], demand).ok_or(TOO_LARGE)?;
-        let has_calls = self.made.calls_routines || !self.made.sites.is_empty();
-        node.finish(&mut columns.clone(), &mut self.made.nodes, has_calls);
-        node.needed.clone_from(&columns);
+        node.finish(&mut columns.clone(), &mut self.made.nodes);
         Ok(Output {
             pair_work: node.all_pair_work(1.0),
             node,
