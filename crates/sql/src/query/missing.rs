@@ -5,7 +5,7 @@ use types::{Error, SqlType};
 
 /// A feature, and the functions with which its use begins.
 const FUNCTIONS: &[(&str, &str)] = &[
-    ("full-text search", "ts_debug ts_parse"),
+    ("full-text search", "ts_debug"),
     ("the time of a commit by its id", "pg_xact_commit_timestamp"),
     ("a new log file", "pg_rotate_logfile"),
     (

@@ -78,6 +78,7 @@ pub(super) fn columns_of(name: &str) -> &'static [&'static str] {
         "jsonb_each" | "jsonb_each_text" | "json_each" | "json_each_text" => &["key", "value"],
         "pg_options_to_table" => &["option_name", "option_value"],
         "pg_get_keywords" => &["word", "catcode", "barelabel", "catdesc", "baredesc"],
+        "ts_parse" => &["tokid", "token"],
         "ts_token_type" => &["tokid", "alias", "description"],
         "_pg_expandarray" => &["x", "n"],
         "pg_partition_tree" => &["relid", "parentrelid", "isleaf", "level"],

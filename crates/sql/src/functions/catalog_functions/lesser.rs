@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::catalog::search::{TOKENS, Token};
+use crate::functions::packed::search::tokens::Tokens;
 use crate::pg_catalog::lesser::{operator_oid, statistics_definition, statistics_keys};
 use crate::pg_catalog::search::DEFAULT_PARSER;
 
@@ -71,6 +72,21 @@ pub(super) fn lesser(to: &mut Register<'_>) {
             );
         }
     }
+    for parser in [Oid, Text] {
+        let arguments = [parser, Text];
+        to.add(
+            "set ts_parse tokid",
+            &arguments,
+            SqlType::array_of(Int4),
+            |_, args| parsed(args, Int4, |token, _| Datum::Int4(token as i32)),
+        );
+        to.add(
+            "set ts_parse token",
+            &arguments,
+            SqlType::array_of(Text),
+            |_, args| parsed(args, Text, |_, written| text(written)),
+        );
+    }
 }
 
 /// One column of the types of tokens of the parser that is the argument.
@@ -79,12 +95,28 @@ fn tokens(
     sql_type: SqlType,
     column: fn(&(Token, &str, &str)) -> Datum,
 ) -> Result<Datum> {
-    let is_known = match &args[0] {
+    require_parser(&args[0])?;
+    Ok(array(sql_type, TOKENS.iter().map(column).collect()))
+}
+
+/// One column of the tokens of a document. `args`: the parser and the document.
+fn parsed(args: &[Datum], sql_type: SqlType, column: fn(Token, &str) -> Datum) -> Result<Datum> {
+    require_parser(&args[0])?;
+    let (document, mut values) = (text_at(args, 1)?, Vec::new());
+    for (token, bytes) in Tokens::new(document) {
+        values.push(column(token, &document[bytes]));
+        types::long_work::check(values.len())?;
+    }
+    Ok(array(sql_type, values))
+}
+
+fn require_parser(parser: &Datum) -> Result<()> {
+    let is_known = match parser {
         Datum::Oid(oid) => *oid == DEFAULT_PARSER,
         name => matches!(name.as_str(), Some("default" | "pg_catalog.default")),
     };
     match is_known {
-        true => Ok(array(sql_type, TOKENS.iter().map(column).collect())),
+        true => Ok(()),
         false => Err(Error::new(
             SqlState::UNDEFINED_OBJECT,
             "text search parser does not exist",

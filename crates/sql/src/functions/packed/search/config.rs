@@ -16,19 +16,6 @@ pub(in crate::functions) enum Config<'c> {
     Own(&'c Mapping, &'c Catalog),
 }
 
-/// What the parser has found, as far as a built-in configuration asks.
-#[derive(Clone, Copy)]
-pub(super) enum Shape {
-    Word,
-    /// Words with hyphens between them, and one of those.
-    Compound,
-    Part,
-    Markup,
-    Is(Token),
-    /// A number, an address of e-mail or the path of a file.
-    Other,
-}
-
 impl<'c> Config<'c> {
     pub fn of(context: &'c StatementContext, ConfigId(oid): ConfigId) -> Result<Self> {
         let own = || Some(Config::Own(context.catalog.mapping(oid)?, &context.catalog));
@@ -52,17 +39,19 @@ impl<'c> Config<'c> {
     }
 
     /// `None` for a token in lower case that takes no position, else its lexeme unless it is a stop word.
-    pub(super) fn lexeme(self, token: &str, shape: Shape) -> Option<Option<String>> {
-        let (mapping, catalog) = match (self, shape) {
+    pub(super) fn lexeme(self, token: Token, word: &str) -> Option<Option<String>> {
+        use Token as T;
+        let (mapping, catalog) = match (self, token) {
             (Config::Own(mapping, catalog), _) => (mapping, catalog),
-            (Config::BuiltIn(config), Shape::Word | Shape::Compound | Shape::Part) => {
-                return Some(languages::lexeme(config, token));
-            }
-            (_, Shape::Markup) => return None,
-            _ => return Some(Some(token.into())),
+            (
+                Config::BuiltIn(config),
+                T::AsciiWord | T::AsciiPart | T::AsciiCompound | T::Word | T::Part | T::Compound,
+            ) => return Some(languages::lexeme(config, word)),
+            (_, T::Blank | T::Tag | T::Protocol | T::Entity) => return None,
+            _ => return Some(Some(word.into())),
         };
-        let mut word = Cow::Borrowed(token);
-        for oid in mapping.get(&(type_of(token, shape) as u8))? {
+        let mut word = Cow::Borrowed(word);
+        for oid in mapping.get(&(token as u8))? {
             match catalog.dictionary(*oid) {
                 Some(dictionary) => match answer(dictionary, &word) {
                     None => {}
@@ -106,37 +95,4 @@ fn answer(dictionary: Dictionary, word: &str) -> Option<Option<String>> {
         ))
     };
     dictionary.accepts.then(lexeme)
-}
-
-fn type_of(token: &str, shape: Shape) -> Token {
-    use Token as T;
-    let is_digit = |it: char| it.is_ascii_digit();
-    let by_letters = |numbered, ascii, other| match token.contains(is_digit) {
-        true => numbered,
-        false if token.is_ascii() => ascii,
-        false => other,
-    };
-    let unsigned = token.trim_start_matches(['+', '-']);
-    let is_number = unsigned.starts_with(is_digit)
-        && unsigned
-            .chars()
-            .all(|it| is_digit(it) || ".e+-".contains(it));
-    match shape {
-        Shape::Is(known) => known,
-        _ if token.chars().all(is_digit) => T::Unsigned,
-        Shape::Word => by_letters(T::NumberedWord, T::AsciiWord, T::Word),
-        Shape::Compound => by_letters(T::NumberedCompound, T::AsciiCompound, T::Compound),
-        Shape::Part => by_letters(T::NumberedPart, T::AsciiPart, T::Part),
-        Shape::Markup if token.starts_with('<') => T::Tag,
-        Shape::Markup if token.starts_with('&') => T::Entity,
-        Shape::Markup => T::Protocol,
-        Shape::Other if token.contains('@') => T::Email,
-        Shape::Other if !is_number => T::File,
-        Shape::Other if token.contains('e') => T::Scientific,
-        Shape::Other => match token.matches('.').count() {
-            0 => T::Signed,
-            1 => T::Decimal,
-            _ => T::Version,
-        },
-    }
 }

@@ -37,7 +37,10 @@ pub(super) fn headline(
     options: &str,
 ) -> Result<String> {
     let options = Options::read(options)?;
-    let (places, tags) = words::places(text);
+    let words::Places {
+        words: places,
+        tags,
+    } = words::places(text)?;
     let mut terms = Vec::new();
     for node in query.nodes() {
         if let TsQuery::Term(term) = node {
@@ -46,10 +49,10 @@ pub(super) fn headline(
     }
     let mut all = Vec::with_capacity(places.len());
     let mut lexemes = Vec::with_capacity(places.len());
-    for bytes in places {
+    for (token, bytes) in places {
         types::long_work::check(all.len())?;
         let word = &text[bytes.clone()];
-        let lexeme = words::lexemes(config, word)?.into_iter().flatten().next();
+        let lexeme = words::lexeme(config, token, word).flatten();
         let term = terms.iter().position(|it| is_match(it, &lexeme));
         lexemes.push(lexeme);
         let is_weak = term.is_none()

@@ -26,10 +26,7 @@ pub(super) fn lexeme(config: SearchConfig, word: &str) -> Option<String> {
     } else {
         config
     };
-    match word.contains(|c: char| c.is_ascii_digit()) {
-        true => Some(word.into()),
-        false => (!is_stop_word(config, word)).then(|| stemmed(config, word)),
-    }
+    (!is_stop_word(config, word)).then(|| stemmed(config, word))
 }
 
 /// Whether there is a list of them for the language.

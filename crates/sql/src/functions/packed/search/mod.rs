@@ -19,6 +19,7 @@ mod queries;
 mod rank;
 pub(in crate::functions) mod rewrite;
 pub(in crate::functions) mod statistics;
+pub(in crate::functions) mod tokens;
 pub(in crate::functions) mod words;
 
 pub(in crate::functions) use config::Config;
