@@ -10,8 +10,8 @@ use super::functions::FunctionUdf;
 use super::key_function::is_keyed_field;
 use super::nested::{free_references, subquery_in};
 use crate::walk::Walk;
-use datafusion::common::tree_node::Transformed;
-use datafusion::common::{DFSchema, Result};
+use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
+use datafusion::common::{Column, DFSchema, Result};
 use datafusion::logical_expr::utils::split_conjunction;
 use datafusion::logical_expr::{
     Aggregate, BinaryExpr, Distinct, Expr, JoinType, LogicalPlan, Operator,
@@ -72,7 +72,31 @@ pub(super) fn is_sound(plan: &LogicalPlan, usage: Use) -> bool {
         || !needs_keys
             && !super::in_order::is_volatile(plan)
             && matches!(has_lateral(), Ok(false))
+            && !compares_namesakes(plan)
             && is_sound_at_top(plan, usage)
+}
+
+/// Whether the conditions on outer columns read columns of one name from two relations. DataFusion takes those for the same once it has
+/// moved them (`findings/datafusion-correlated-namesakes.sh`).
+fn compares_namesakes(plan: &LogicalPlan) -> bool {
+    let mut read: Vec<&Column> = Vec::new();
+    let walked = plan.apply(|step| {
+        let condition = match step {
+            LogicalPlan::Filter(filter) => Some(&filter.predicate),
+            LogicalPlan::Join(join) => join.filter.as_ref(),
+            _ => None,
+        };
+        let terms = condition.into_iter().flat_map(split_conjunction);
+        read.extend(
+            terms
+                .filter(|it| it.contains_outer())
+                .flat_map(Expr::column_refs),
+        );
+        Ok(TreeNodeRecursion::Continue)
+    });
+    read.sort_by_key(|it| &it.name);
+    let are_namesakes = |pair: &[&Column]| pair[0].name == pair[1].name && pair[0] != pair[1];
+    walked.is_err() || read.windows(2).any(are_namesakes)
 }
 
 /// Whether a query has one row, whatever the rows that it reads.
