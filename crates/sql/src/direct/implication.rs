@@ -477,7 +477,7 @@ pub(crate) fn is_written_alike(a: &Scalar, b: &Scalar) -> bool {
 }
 
 /// Equal values may still differ in their digits, or in the sign of a zero.
-fn is_identical(a: &Datum, b: &Datum) -> bool {
+pub(crate) fn is_identical(a: &Datum, b: &Datum) -> bool {
     let is_plain =
         matches!(a, Datum::Text(_) | Datum::Packed(_) | Datum::Bool(_)) || a.as_i64().is_some();
     a == b && (is_plain || format!("{a:?}") == format!("{b:?}"))

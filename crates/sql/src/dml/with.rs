@@ -17,6 +17,7 @@ use crate::explain::outline::Outline;
 use crate::query::common_rows::CommonRows;
 use crate::query::planner::{AnalyzedQuery, Planner};
 use crate::query::returned::{ReturnedRows, Surrounding};
+use crate::query::with::shared_queries;
 use crate::query::{Runtime, names};
 use crate::response::{ResultColumn, RowSet};
 use sqlparser::ast;
@@ -133,6 +134,7 @@ fn plan_parts(
 ) -> Result<WithPlan> {
     let nothing = locked_parts::no_tables();
     let with = query.with.as_ref().unwrap_or(&nothing);
+    let shared = &shared_queries(query);
     let mut declared = declared.to_vec();
     let mut parts = Vec::new();
     let mut returned = Vec::new();
@@ -145,6 +147,7 @@ fn plan_parts(
             let reached = with_own(&before, with, cte)?;
             let surrounding = Surrounding {
                 with: Some(&reached),
+                shared,
                 returned: &returned,
                 ..planner.surrounding
             };
@@ -168,6 +171,7 @@ fn plan_parts(
     let main = if changes_rows(query) {
         let surrounding = Surrounding {
             with: Some(with),
+            shared,
             returned: &returned,
             ..planner.surrounding
         };

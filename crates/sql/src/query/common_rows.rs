@@ -12,15 +12,17 @@
 use super::async_methods::scan_by;
 use super::binder::{Bound, OutputColumn};
 use super::errors::{external, from_datafusion};
+use super::in_order::is_volatile;
 use super::kernels::as_type;
 use super::memory::KeptRows;
-use super::nested::{free_references, settle};
+use super::nested::{any_step, free_references, settle};
+use super::output_columns::unqualified;
 use super::runtime::bind_parameters;
 use super::statement::Statement;
+use super::with::depends_on_order;
 use super::working_table::WorkingTable;
 use crate::arrow_bridge::field;
 use crate::context::StatementContext;
-use crate::walk::WalkPlan;
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
@@ -49,6 +51,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker, ready};
 use types::{Result, Row};
+
+/// Begins the alias that is the mark of [`repeated`]. No name that a user writes begins so.
+const REPEATED: &str = "\u{1}repeated ";
 
 /// Which WITH query it is.
 #[derive(Clone, Debug)]
@@ -132,15 +137,24 @@ impl CommonRows {
 
 /// A WITH query as a table. `outermost`: its name, if it stands in front of the whole statement.
 ///
-/// A query that takes values from the query around it, or reads what a recursion is making, stays as it is.
+/// A query that takes values from the query around it, or reads a working table, is no table. It may be [marked](repeated).
 pub(super) fn table(
     qualifier: String,
     bound: Bound,
     outermost: Option<&str>,
     ctid_columns: &mut BTreeSet<String>,
 ) -> Result<Bound> {
-    if !free_references(&bound.plan).is_empty() || reads_working_table(&bound.plan) {
-        return Ok(bound);
+    let is_correlated = !free_references(&bound.plan).is_empty();
+    if is_correlated || reads_working_table(&bound.plan) {
+        // Conditions may as well reach into a correlated one that gives each reader the same rows anyway.
+        if is_volatile(&bound.plan) || is_correlated && !depends_on_order(&bound.plan) {
+            return Ok(bound);
+        }
+        let plan = LogicalPlanBuilder::from(unqualified(bound.plan, &bound.columns)?)
+            .alias(TableReference::bare(format!("{REPEATED}{qualifier}")))
+            .and_then(|builder| builder.build())
+            .map_err(from_datafusion)?;
+        return Ok(Bound { plan, ..bound });
     }
     let key = match outermost {
         Some(name) => Key::Outermost(name.to_string()),
@@ -182,6 +196,7 @@ pub(super) fn kept(
     let rows = QueryRows {
         key,
         name: qualifier.clone(),
+        runs_for_each_row: super::nested::runs_for_each_row(&inner),
         plan: inner,
         bound: ordered,
         schema: Arc::new(Schema::new(fields)),
@@ -193,11 +208,25 @@ pub(super) fn kept(
     Ok(Bound { plan, columns })
 }
 
+/// The WITH query below a node that marks it as the same for all its readers in one round of a recursion, or for one outer row. The row
+/// executor runs it once for each of those, DataFusion for each reader.
+pub(crate) fn repeated(node: &LogicalPlan) -> Option<&Arc<LogicalPlan>> {
+    match node {
+        LogicalPlan::SubqueryAlias(it) if it.alias.table().starts_with(REPEATED) => Some(&it.input),
+        _ => None,
+    }
+}
+
+/// Whether a node scans kept rows for which DataFusion would run a subquery again and again.
+pub(crate) fn runs_for_each_row(node: &LogicalPlan) -> bool {
+    matches!(node, LogicalPlan::TableScan(scan) if behind(&scan.source).is_some_and(|it| it.runs_for_each_row))
+}
+
 /// Whether a plan scans the working table of a recursion around it.
 pub(super) fn reads_working_table(plan: &LogicalPlan) -> bool {
     let mut read = Vec::new();
     let mut own = Vec::new();
-    let walked = plan.apply_throughout(|node| {
+    any_step(plan, &mut |node| {
         match node {
             LogicalPlan::RecursiveQuery(query) => own.push(query.name.clone()),
             LogicalPlan::TableScan(scan) if is_working_table(scan) => {
@@ -205,9 +234,8 @@ pub(super) fn reads_working_table(plan: &LogicalPlan) -> bool {
             }
             _ => {}
         }
-        Ok(TreeNodeRecursion::Continue)
+        false
     });
-    debug_assert!(walked.is_ok(), "the walk itself cannot fail");
     read.iter().any(|name| !own.contains(name))
 }
 
@@ -219,6 +247,11 @@ fn is_working_table(scan: &TableScan) -> bool {
 /// The WITH query behind a scan's source, as it was bound.
 pub(crate) fn query_of(source: &Arc<dyn TableSource>) -> Option<&LogicalPlan> {
     behind(source).map(|rows| &rows.bound)
+}
+
+/// Whether a node scans kept rows that each part of a statement makes for itself.
+pub(super) fn is_inner(node: &LogicalPlan) -> bool {
+    matches!(node, LogicalPlan::TableScan(scan) if matches!(key_of(&scan.source), Some(Key::Inner(_))))
 }
 
 /// The call whose kept rows a node scans.
@@ -246,6 +279,8 @@ struct QueryRows {
     /// Before its subqueries were settled.
     bound: LogicalPlan,
     schema: SchemaRef,
+    /// [`super::nested::runs_for_each_row`] of `plan`.
+    runs_for_each_row: bool,
 }
 
 impl fmt::Debug for QueryRows {

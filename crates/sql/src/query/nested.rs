@@ -17,7 +17,7 @@ mod lateral;
 mod projected;
 mod stacked;
 
-pub(super) use finding::{check_depth, names_any, subquery_in};
+pub(super) use finding::{any_step, check_depth, names_any, subquery_in};
 pub(crate) use finding::{contains_subquery, free_references, runs_for_each_row};
 pub(super) use joinable::joins_laterally;
 pub(crate) use lateral::lateral_join_of;

@@ -25,6 +25,8 @@ pub struct Surrounding<'a> {
     pub with: Option<&'a ast::With>,
     /// Those among them that change or lock rows, in the order in which they are written.
     pub returned: &'a [ReturnedRows],
+    /// The names of those that more than one place in the whole statement reads.
+    pub shared: &'a [String],
     /// The text is from the catalog: its names are found in all schemas.
     pub is_stored: bool,
     /// The plan is made for a definition and never runs: privileges on relations and policies do not count.

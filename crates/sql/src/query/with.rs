@@ -4,17 +4,18 @@ use super::binder::{Binder, Bound, CommonTable, OutputColumn, unnested};
 use super::coerce::{CastContext, can_cast};
 use super::common_rows;
 use super::errors::from_datafusion;
+use super::in_order::is_volatile;
 use super::names::{fold, object_name};
+use super::nested::{any_step, lateral_join_of};
 use super::output_columns::rename;
+use super::routine_bodies::BodyCall;
 use super::scope::Scope;
 use super::set_operations::unequal_columns;
 use super::traversal::{Added, Term};
-use crate::functions::{ScalarFunction, Volatility};
-use crate::walk::{Walk, WalkPlan};
+use crate::functions::Volatility;
+use crate::walk::Walk;
 use datafusion::common::Column;
 use datafusion::common::metadata::FieldMetadata;
-use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::logical_expr::Distinct;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
 use sqlparser::ast;
 use std::borrow::Cow;
@@ -34,10 +35,6 @@ impl Binder<'_> {
             None => true,
         };
         let first = self.common_tables.len();
-        let has_changes = with
-            .cte_tables
-            .iter()
-            .any(|cte| self.is_part(&fold(&cte.alias.name), &cte.query));
         for cte in in_order(with)? {
             let name = fold(&cte.alias.name);
             if self.common_tables[first..].iter().any(|t| t.name == name) {
@@ -80,8 +77,11 @@ impl Binder<'_> {
                         readers(query, &name) > readers(&cte.query, &name) + 1
                             || volatile && (parent.is_some() || has_repeated_parts(query))
                     }
-                    // Parts that each ran it might get different rows.
-                    None => volatile || has_changes && depends_on_order(&bound.plan),
+                    // Readers that each ran it might get different rows. Else none are kept: a change may read any number.
+                    None => {
+                        let is_shared = self.planner.surrounding.shared.contains(&name);
+                        volatile || is_shared && depends_on_order(&bound.plan)
+                    }
                 },
             };
             let bound = match once && !is_part && self.acts.is_none() {
@@ -301,9 +301,10 @@ impl Binder<'_> {
 
 /// A WITH query over a working table runs for each of its readers, who must all get the same rows.
 fn refuse_volatile_rounds(plan: &LogicalPlan) -> Result<()> {
-    let is_volatile = |function: &ScalarFunction| function.volatility == Volatility::Volatile;
+    let mut is_volatile_lateral =
+        |step: &LogicalPlan| lateral_join_of(step).is_some_and(|(_, it, _)| is_volatile(it));
     if common_rows::reads_working_table(plan)
-        && super::in_order::site_of_call(plan, is_volatile).is_some()
+        && (is_volatile(plan) || any_step(plan, &mut is_volatile_lateral))
     {
         return Err(Error::unsupported(
             "a volatile WITH query over a recursive reference that is read more than once",
@@ -379,6 +380,16 @@ fn mentions(query: &ast::Query, table: &str) -> usize {
     found
 }
 
+/// The names of the WITH queries that a statement names more than once, in all its parts.
+pub(crate) fn shared_queries(statement: &ast::Query) -> Vec<String> {
+    let outermost = statement.with.iter().flat_map(|it| &it.cte_tables);
+    let of_parts = outermost.clone().flat_map(|it| &it.query.with);
+    let all = outermost.chain(of_parts.flat_map(|it| &it.cte_tables));
+    let named = all.map(|cte| (fold(&cte.alias.name), &cte.query));
+    let shared = named.filter(|(name, own)| mentions(statement, name) > mentions(own, name) + 1);
+    shared.map(|(name, _)| name).collect()
+}
+
 /// How many read `table`: a subquery of an expression may do so many times.
 fn readers(query: &ast::Query, table: &str) -> usize {
     let mut found = mentions(query, table);
@@ -426,15 +437,17 @@ fn has_repeated_parts(query: &ast::Query) -> bool {
     syntax::walk::visit(query, &mut Finder).is_break()
 }
 
-/// Whether its rows may depend on the order in which they are read.
+/// Whether its rows may depend on the order in which they are read. Those of groups do by `array_agg`, by sums of floats, and by
+/// keys that are equal without being alike.
 pub(crate) fn depends_on_order(plan: &LogicalPlan) -> bool {
-    let mut chooses = false;
-    let walked = plan.apply_throughout(|node| {
-        chooses |= matches!(
-            node,
-            LogicalPlan::Limit(_) | LogicalPlan::Window(_) | LogicalPlan::Distinct(Distinct::On(_))
-        ) && super::barrier::behind(node).is_none();
-        Ok(TreeNodeRecursion::Continue)
-    });
-    chooses || walked.is_err()
+    let calls_one = |part: &Expr| {
+        let call = BodyCall::of(part);
+        Ok(call.is_some_and(|it| depends_on_order(&it.body.plan)))
+    };
+    any_step(plan, &mut |step| match step {
+        LogicalPlan::Limit(_) => super::barrier::behind(step).is_none(),
+        LogicalPlan::Window(_) | LogicalPlan::Distinct(_) | LogicalPlan::Aggregate(_) => true,
+        _ if common_rows::is_inner(step) => true,
+        _ => (step.expressions().iter()).any(|it| it.exists(calls_one).unwrap_or(true)),
+    })
 }

@@ -36,7 +36,7 @@ pub type Sites = BTreeSet<usize>;
 pub struct Calls {
     /// By node.
     pub marks: Vec<Mark>,
-    /// The pulled nodes that run once for an execution, each with the most rows that are needed of it.
+    /// The pulled nodes that run once for an execution or a round, each with the most rows that are needed of it.
     pub once: BTreeMap<usize, (Node, usize)>,
     /// A LIMIT or EXISTS may spare calls that act.
     pub ends_early: bool,
@@ -296,6 +296,8 @@ impl Search {
             _ if !is_pulled => Some(false),
             // PostgreSQL would make its calls again in each run.
             Step::Hash { .. } if place.is_repeated && self.placed > before => None,
+            // Its input needs the working table, which an attempt takes with it when it ends.
+            Step::Hash { round: Some(_), .. } if !self.acts => None,
             Step::Hash { .. } => {
                 self.note_once(input, usize::MAX);
                 Some(false)
@@ -340,7 +342,7 @@ impl Search {
     }
 }
 
-fn inputs_of(node: &Node) -> std::vec::IntoIter<&Node> {
+pub(super) fn inputs_of(node: &Node) -> std::vec::IntoIter<&Node> {
     let inputs: Vec<&Node> = match &node.operator {
         Operator::Step(_, input) => vec![input],
         Operator::Loop { outer, inner, .. } => vec![outer, inner],

@@ -15,6 +15,9 @@ pub struct Output {
     pub columns: Vec<Slot>,
     /// The slots that it takes from outside.
     pub reads: Vec<Slot>,
+    /// The result of a subquery or WITH query is kept while these slots have the same values, and at most for one round of a recursion
+    /// whose working table it reads (`bind::rounds`). `None`: it runs each time.
+    pub kept_for: Option<Vec<Slot>>,
     /// As its relation does.
     pub acts: bool,
     /// [`Node::all_pair_work`] of one run.
@@ -103,13 +106,15 @@ pub enum Source {
     Values(Arc<[Vec<Value>]>, Vec<Slot>),
     /// What an earlier part of the statement has returned.
     Returned(usize, Vec<Slot>),
-    /// A query that runs once for all its readers. Other parts of the statement know a WITH query by the key.
+    /// A query that runs once for all its readers: see [`Output::kept_for`]. Other parts of the statement know a WITH query by the key.
     Common(Arc<Output>, Vec<Slot>, Option<common_rows::Key>),
     Recursion {
         start: Arc<Output>,
         step: Arc<Output>,
         is_distinct: bool,
         columns: Vec<Slot>,
+        /// The nodes whose results and hash tables hold for one round.
+        kept: Vec<usize>,
     },
     /// The last round's rows of the recursion that has this first column.
     Working(Slot, Vec<Slot>),
@@ -160,6 +165,8 @@ pub enum Step {
         probes: Vec<Scalar>,
         /// The first loops read the input themselves, and may stop early. The rows are kept once that has taken as long as to keep them would.
         is_lazy: bool,
+        /// The rows are kept for one round of the recursion that has this place in `Made::rounds`.
+        round: Option<usize>,
     },
 }
 
@@ -304,7 +311,8 @@ impl Source {
     pub fn collect_reads(&self, out: &mut Vec<Slot>) {
         match self {
             Source::Values(rows, _) => out.extend(rows.iter().flatten().flat_map(|it| &it.reads)),
-            Source::Returned(..) | Source::Common(..) => {}
+            Source::Returned(..) => {}
+            Source::Common(output, ..) => out.extend(&output.reads),
             Source::Recursion { start, step, .. } => {
                 out.extend(start.reads.iter().chain(&step.reads))
             }

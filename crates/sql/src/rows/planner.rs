@@ -100,9 +100,11 @@ pub struct Made {
     pub calls_routines: bool,
     /// The queries around the one that is being bound, the innermost last.
     pub scopes: Vec<Scope>,
-    /// WITH queries and recursions, by their names in the bound plan.
+    /// WITH queries, by their names in the bound plan.
     pub common: BTreeMap<String, Arc<Output>>,
-    pub recursions: BTreeMap<String, Slot>,
+    pub repeated: Vec<super::bind::Repeated>,
+    /// The recursions around the step that is being planned, the innermost last.
+    pub rounds: Vec<super::bind::Round>,
     /// Within the body of a function: what its parameters stand for.
     pub arguments: Option<Vec<Scalar>>,
     /// The slot of the last body's rows as records, and those of their fields.
@@ -241,7 +243,9 @@ impl Planner<'_> {
         let relation = self.rewritten(relation, &columns);
         let mut node = self.best(&relation, &[], demand).ok_or(TOO_LARGE)?;
         node.finish(&mut columns.clone(), &mut self.made.nodes);
+        self.note_tables_of_rounds(&node);
         Ok(Output {
+            kept_for: relation.reads.is_empty().then(Vec::new),
             pair_work: node.all_pair_work(1.0),
             node,
             columns,

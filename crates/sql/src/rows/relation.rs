@@ -102,6 +102,19 @@ impl Relation {
         }
     }
 
+    /// Whether a stored table is among its sources, other than those of subqueries and WITH queries.
+    pub fn has_table(&self) -> bool {
+        match &self.kind {
+            Kind::Table { .. } | Kind::Catalog(_) => true,
+            Kind::Source(..) => false,
+            Kind::Join(join) => join.members.iter().any(|it| it.relation.has_table()),
+            Kind::Step(_, input) | Kind::Ordered(_, input) | Kind::Barrier(input) => {
+                input.has_table()
+            }
+            Kind::Union(parts, _) => parts.iter().any(|(part, _)| part.has_table()),
+        }
+    }
+
     /// Whether it acts other than by WITH queries. Those make the same calls however they are read.
     pub fn acts_itself(&self) -> bool {
         self.acts

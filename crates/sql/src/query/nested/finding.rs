@@ -102,6 +102,9 @@ pub(crate) fn runs_for_each_row(plan: &LogicalPlan) -> bool {
     let is_nested =
         |expr: &Expr| Ok(matches!(expr, Expr::ScalarFunction(call) if NestedQuery::is(&call.func)));
     let walked = plan.apply_throughout(|node| {
+        if crate::query::common_rows::runs_for_each_row(node) {
+            return Ok(TreeNodeRecursion::Stop);
+        }
         node.apply_to_expressions(|expr| {
             Ok(if expr.exists(is_nested)? {
                 TreeNodeRecursion::Stop
@@ -111,4 +114,22 @@ pub(crate) fn runs_for_each_row(plan: &LogicalPlan) -> bool {
         })
     });
     matches!(walked, Ok(TreeNodeRecursion::Stop))
+}
+
+/// Whether a step of a bound plan passes the test, also one of a subquery or of a lateral query. Other walks see only the call that
+/// stands for the latter.
+pub(in crate::query) fn any_step(
+    plan: &LogicalPlan,
+    test: &mut dyn FnMut(&LogicalPlan) -> bool,
+) -> bool {
+    let walked = plan.apply_throughout(|step| {
+        let lateral = super::lateral_join_of(step).map(|(_, query, _)| query);
+        Ok(
+            match test(step) || lateral.is_some_and(|it| any_step(it, test)) {
+                true => TreeNodeRecursion::Stop,
+                false => TreeNodeRecursion::Continue,
+            },
+        )
+    });
+    !matches!(walked, Ok(TreeNodeRecursion::Continue))
 }

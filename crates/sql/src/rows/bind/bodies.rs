@@ -41,12 +41,19 @@ impl Planner<'_> {
         let around = (
             take(&mut made.scopes),
             take(&mut made.common),
-            take(&mut made.recursions),
+            take(&mut made.repeated),
+            take(&mut made.rounds),
             made.arguments.replace(arguments),
         );
         let bound = self.rows_of_body(call.body);
         let made = &mut self.made;
-        (made.scopes, made.common, made.recursions, made.arguments) = around;
+        (
+            made.scopes,
+            made.common,
+            made.repeated,
+            made.rounds,
+            made.arguments,
+        ) = around;
 
         let (mut rows, columns) = bound?;
         if !call.routine.returns_set {

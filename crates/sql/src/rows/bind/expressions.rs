@@ -261,8 +261,9 @@ impl Planner<'_> {
 
     pub(super) fn subquery(&mut self, bound: Bound, test: Test) -> Planned<Subquery> {
         let (mut relation, mut columns) = bound;
+        let is_of_round = self.is_of_round(&relation);
         let mut demand = Demand {
-            loops: if relation.reads.is_empty() {
+            loops: if relation.reads.is_empty() || is_of_round {
                 1.0
             } else {
                 SUBQUERY_LOOPS
@@ -282,6 +283,7 @@ impl Planner<'_> {
         };
         let output = match relation.reads.is_empty() {
             true => self.run_once((relation, columns), demand)?,
+            false if is_of_round => self.run_again((relation, columns), demand)?,
             false => Arc::new(self.output((relation, columns), demand)?),
         };
         Ok(Subquery {

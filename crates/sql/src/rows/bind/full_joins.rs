@@ -1,6 +1,6 @@
 //! FULL JOIN: a left join, and then the right side's rows that have no partner.
 //!
-//! Each side runs once, and its rows are kept for both halves.
+//! Each side runs once, or once in each round of a recursion, and its rows are kept for both halves.
 
 use super::Bound;
 use super::joins::restricted;
@@ -22,14 +22,18 @@ impl Planner<'_> {
         join: &logical::Join,
         sides: [Bound; 2],
     ) -> Planned<Bound> {
-        if sides.iter().any(|(side, _)| !side.reads.is_empty()) {
+        let may_be_kept = |(side, _): &Bound| side.reads.is_empty() || self.is_of_round(side);
+        if !sides.iter().all(may_be_kept) {
             return Err("a full join whose side reads an outer row");
         }
         // No condition reaches the sides, so they would make too many calls.
         if sides.iter().any(|(side, _)| side.acts_itself()) {
             return Err(super::REPEATED);
         }
-        let [left, right] = sides.map(|side| self.run_once(side, Demand::ALL));
+        let [left, right] = sides.map(|side| match side.0.reads.is_empty() {
+            true => self.run_once(side, Demand::ALL),
+            false => self.run_again(side, Demand::ALL),
+        });
         let sides = [left?, right?];
         let halves = vec![
             self.left_half(join, &sides)?,

@@ -9,6 +9,8 @@ mod full_joins;
 mod groups;
 mod guards;
 mod joins;
+mod repeated;
+mod rounds;
 mod sources;
 mod unions;
 mod volatile;
@@ -20,9 +22,11 @@ use super::relation::{Join, Kind, Relation};
 use super::value::{Computed, Slot, Value};
 use crate::direct::Scalar;
 use crate::query::text_order::ordered_value;
-use crate::query::{barrier, limit, nested};
+use crate::query::{barrier, common_rows, limit, nested};
 use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, SortExpr};
 pub(super) use guards::guarded;
+pub(super) use repeated::Repeated;
+pub(super) use rounds::{ROUNDS, Round};
 use std::sync::Arc;
 use types::SqlType;
 pub(super) use volatile::REPEATED;
@@ -53,6 +57,9 @@ impl Planner<'_> {
         }
         if let Some((left, right, is_left)) = nested::lateral_join_of(plan) {
             return self.lateral_join(left, right, is_left);
+        }
+        if let Some(query) = common_rows::repeated(plan) {
+            return self.repeated(query);
         }
         if let Some(limit) = limit::numbered_of(plan) {
             let (input, scope) = self.scoped(limit.input)?;

@@ -13,13 +13,10 @@ use crate::rows::relation::Kind;
 use crate::rows::value::Slot;
 use crate::statistics::TableStatistics;
 use datafusion::common::DFSchema;
-use datafusion::logical_expr::{LogicalPlan, RecursiveQuery, TableScan, Union, Unnest, Values};
+use datafusion::logical_expr::{LogicalPlan, TableScan, Union, Unnest, Values};
 use std::sync::Arc;
 use types::SqlType;
 
-/// Rounds that a recursion is taken to have, and rows in each.
-const ROUNDS: f64 = 5.0;
-const ROUND_ROWS: f64 = 3.0;
 /// Expressions in a VALUES list.
 const MAX_VALUES: usize = 20_000;
 
@@ -112,11 +109,8 @@ impl Planner<'_> {
                 in_memory(rows as f64),
             ));
         }
-        if let Some(recursion) = self.made.recursions.get(name) {
-            return Ok(Kind::Source(
-                Source::Working(*recursion, columns),
-                in_memory(ROUND_ROWS),
-            ));
+        if let Some(working) = self.working(name, &columns) {
+            return Ok(working);
         }
         let query = common_rows::query_of(&scan.source).ok_or(UNKNOWN)?;
         if !self.made.common.contains_key(name) {
@@ -174,39 +168,6 @@ impl Planner<'_> {
         ))
     }
 
-    pub(super) fn recursion(&mut self, query: &RecursiveQuery) -> Planned<Bound> {
-        let columns = self.new_columns(query.static_term.schema());
-        let first = *columns.first().ok_or(UNKNOWN)?;
-        self.made.recursions.insert(query.name.clone(), first);
-        let [start, step] =
-            [(&query.static_term, 1.0), (&query.recursive_term, ROUNDS)].map(|(term, loops)| {
-                let bound = self.inside(term, &(Arc::new(DFSchema::empty()), Vec::new()))?;
-                self.output(
-                    bound,
-                    Demand {
-                        loops,
-                        ..Demand::ALL
-                    },
-                )
-                .map(Arc::new)
-            });
-        let (start, step) = (start?, step?);
-        let (begun, round) = (start.node.estimate, step.node.estimate);
-        let estimate = Estimate {
-            rows: begun.rows + ROUNDS * round.rows,
-            once: begun.once + round.once,
-            start: begun.start,
-            rest: begun.rest + ROUNDS * (round.start + round.rest),
-        };
-        let source = Source::Recursion {
-            start,
-            step,
-            is_distinct: query.is_distinct,
-            columns: columns.clone(),
-        };
-        Ok((self.since(first, Kind::Source(source, estimate)), columns))
-    }
-
     /// The sets are computed by this step itself, so that a series is never an array.
     pub(super) fn unnest(&mut self, unnest: &Unnest) -> Planned<Bound> {
         let is_flat = unnest.struct_type_columns.is_empty()
@@ -252,7 +213,7 @@ impl Planner<'_> {
         ))
     }
 
-    fn new_columns(&mut self, schema: &DFSchema) -> Vec<Slot> {
+    pub(super) fn new_columns(&mut self, schema: &DFSchema) -> Vec<Slot> {
         schema
             .fields()
             .iter()

@@ -136,7 +136,7 @@ impl Tree<'_> {
     }
 
     fn subplan(&mut self, output: &Output, shown: &mut PlanNode) -> &'static str {
-        let role = match output.reads.is_empty() {
+        let role = match output.kept_for.is_some() {
             true => "InitPlan",
             false => "SubPlan",
         };

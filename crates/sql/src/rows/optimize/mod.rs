@@ -157,6 +157,9 @@ impl Planner<'_> {
         {
             return self.hashed(relation, conditions, false);
         }
+        if self.is_hashed_in_round(relation, conditions, demand) {
+            return self.hashed(relation, conditions, false);
+        }
         let repeated = super::with_stack(|| self.for_each_loop(relation, conditions, demand));
         let may_keep = demand.loops > 1.0
             && demand.order.is_empty()
@@ -190,6 +193,26 @@ impl Planner<'_> {
             return Some(Node { estimate, ..lazy });
         }
         Some(best)
+    }
+
+    /// Whether rows that come of a working table are looked up by an equality, many times in a round. Their number is always a guess.
+    fn is_hashed_in_round(
+        &self,
+        relation: &Relation,
+        conditions: &[Arc<Value>],
+        demand: Demand<'_>,
+    ) -> bool {
+        let own = &relation.slots;
+        let is_lookup = |it: &Arc<Value>| {
+            it.sides(own).is_some() && it.reads.iter().any(|slot| !own.contains(slot))
+        };
+        demand.loops > super::bind::ROUNDS
+            && demand.order.is_empty()
+            // Its rows might be pulled, and those of the recursion not: see `Calls::of`.
+            && !self.made.calls_routines
+            && conditions.iter().any(is_lookup)
+            && !relation.has_table()
+            && self.is_of_round(relation)
     }
 
     /// Conditions that are the same for all rows are tested before any is read.
@@ -317,6 +340,7 @@ impl Planner<'_> {
                     keys,
                     probes,
                     is_lazy,
+                    round: self.innermost_round(&relation.reads),
                 },
                 estimate,
             )
@@ -489,7 +513,7 @@ fn evaluating(mut estimate: Estimate, value: &Value) -> Estimate {
             f64::INFINITY
         });
         estimate.once += inner.once;
-        match output.reads.is_empty() {
+        match output.kept_for.is_some() {
             true => estimate.once += work,
             false => estimate = estimate.each(work),
         }

@@ -2,7 +2,8 @@
 
 use super::{Consumer, Execution, Flow, State};
 use crate::direct::Scalar;
-use crate::rows::plan::Node;
+use crate::direct::implication::is_identical;
+use crate::rows::plan::{Node, Output};
 use crate::rows::value::Slot;
 use rustc_hash::{FxHashMap, FxHasher};
 use smallvec::SmallVec;
@@ -30,6 +31,8 @@ pub struct Rows {
 pub struct Table {
     pub rows: Rows,
     index: HashIndex,
+    /// Of the result of a query: the values that it is [kept for](crate::rows::plan::Output::kept_for).
+    pub outer_values: Vec<Datum>,
 }
 
 /// The bytes of an execution's rows. One thread uses it at a time.
@@ -84,6 +87,7 @@ impl Table {
         Table {
             rows: Rows::new(width),
             index: HashIndex::default(),
+            outer_values: Vec::new(),
         }
     }
 
@@ -107,6 +111,20 @@ impl Table {
     pub fn note_next(&mut self, hash: u64) {
         let number = self.rows.count as u32;
         self.index.entry(hash).or_default().push(number);
+    }
+}
+
+impl Output {
+    /// The present values of the slots that its result is [kept for](Output::kept_for).
+    pub(super) fn outer_values(&self, slots: &[Datum]) -> Vec<Datum> {
+        let outer = self.kept_for.iter().flatten();
+        outer.map(|slot| slots[*slot].clone()).collect()
+    }
+
+    /// Whether a result that was made with these outer values still holds.
+    pub(super) fn is_kept_for(&self, values: &[Datum], slots: &[Datum]) -> bool {
+        let mut pairs = self.kept_for.iter().flatten().zip(values);
+        pairs.all(|(slot, value)| is_identical(&slots[*slot], value))
     }
 }
 

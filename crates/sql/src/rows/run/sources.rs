@@ -1,7 +1,7 @@
 //! Rows that come from no stored table.
 
 use super::kept::{Rows, Table};
-use super::{Consumer, Execution, Flow, Stop};
+use super::{Consumer, Execution, Flow, State, Stop};
 use crate::context::StatementContext;
 use crate::direct::Scalar;
 use crate::direct::access::List;
@@ -10,6 +10,7 @@ use crate::query::series::{self, Series};
 use crate::rows::cost;
 use crate::rows::plan::{Node, Output, Source};
 use crate::rows::value::{Slot, Value};
+use rustc_hash::FxHashMap;
 use std::sync::Arc;
 use types::{Array, Datum, Error, Result, Row};
 
@@ -65,7 +66,8 @@ impl<'e> Execution<'e> {
                 step,
                 is_distinct,
                 columns,
-            } => self.recursion([start, step], *is_distinct, columns, consumer),
+                kept,
+            } => self.recursion([start, step], *is_distinct, (columns, kept), consumer),
         }
     }
 
@@ -111,7 +113,7 @@ impl<'e> Execution<'e> {
         &mut self,
         [start, step]: [&Output; 2],
         is_distinct: bool,
-        columns: &[Slot],
+        (columns, kept): (&[Slot], &[usize]),
         consumer: Consumer<'_, 'e>,
     ) -> Flow {
         let (mut seen, mut term) = (Table::new(columns.len()), start);
@@ -129,6 +131,7 @@ impl<'e> Execution<'e> {
                 return Ok(());
             }
             self.working.insert(columns[0], Arc::new(added));
+            forget(kept, &mut self.states, &mut self.results);
             term = step;
         }
     }
@@ -281,6 +284,20 @@ pub(super) fn next_elements(
         slots[*slot] = element.unwrap_or(Datum::Null);
     }
     Ok(has_any)
+}
+
+/// Drops what these nodes have kept in the last round of their recursion.
+pub(super) fn forget(
+    nodes: &[usize],
+    states: &mut [State],
+    results: &mut FxHashMap<usize, Arc<Table>>,
+) {
+    for id in nodes {
+        results.remove(id);
+        if let State::Table(_) = states[*id] {
+            states[*id] = State::Counted(0);
+        }
+    }
 }
 
 fn distinct(mut rows: Vec<u32>) -> Vec<u32> {

@@ -86,6 +86,7 @@ impl Execution<'_> {
         let mut folded = condition.scalar.clone();
         for Subquery { slot, asked, .. } in &condition.subqueries {
             if let Asked::Rows(Test::Single, output) = asked
+                && output.reads.is_empty()
                 && let Some(kept) = self.results.get(&output.node.id)
             {
                 folded.rewrite(&mut |part| {
@@ -138,7 +139,7 @@ impl Execution<'_> {
             Test::Quantified {
                 comparison, all, ..
             } => self.quantified(operand, *comparison, *all, output),
-            _ if output.reads.is_empty() => {
+            _ if output.kept_for.is_some() => {
                 let kept = self.once(output, &mut |it, table| {
                     it.single(test, output)
                         .map(|value| table.rows.push([&value]))
@@ -149,14 +150,17 @@ impl Execution<'_> {
         }
     }
 
-    /// What is kept of a query that takes nothing from outside: one value for each row, or all its columns.
+    /// What is kept of a query that [does not run each time](Output::kept_for): one value for each row, or all its columns.
     pub(super) fn once(
         &mut self,
         output: &Output,
         fill: &mut dyn FnMut(&mut Self, &mut Table) -> Flow,
     ) -> Flow<Arc<Table>> {
-        if !self.results.contains_key(&output.node.id) {
+        let is_current = |table: &Arc<Table>| output.is_kept_for(&table.outer_values, &self.slots);
+        if !self.results.get(&output.node.id).is_some_and(is_current) {
+            self.results.remove(&output.node.id);
             let mut table = Table::new(output.columns.len().max(1));
+            table.outer_values = output.outer_values(&self.slots);
             fill(self, &mut table)?;
             self.results.insert(output.node.id, Arc::new(table));
         }
@@ -200,7 +204,7 @@ impl Execution<'_> {
             }
             is_open
         };
-        if !output.reads.is_empty() {
+        if output.kept_for.is_none() {
             self.run_while(&output.node, &mut |it| Ok(is_open_after(&it.slots[column])))?;
             return Ok(result);
         }

@@ -6,6 +6,7 @@ use crate::query::KeptRows;
 use crate::query::common_rows::{Begun, CommonRows, Key, Whole};
 use crate::rows::plan::{Output, Source};
 use crate::rows::run::kept::{Rows, Table};
+use crate::rows::run::sources::forget;
 use crate::rows::run::{Flow, Stop};
 use crate::rows::value::Slot;
 use std::sync::Arc;
@@ -17,6 +18,8 @@ pub(super) struct Common<'p> {
     cursor: Option<Cursor<'p>>,
     rows: Rows,
     memory: KeptRows,
+    /// The values that it is [kept for](Output::kept_for).
+    outer_values: Vec<Datum>,
 }
 
 pub(super) struct Recursion<'p> {
@@ -24,6 +27,7 @@ pub(super) struct Recursion<'p> {
     term: &'p Output,
     step: &'p Output,
     columns: &'p [Slot],
+    kept: &'p [usize],
     want: Want,
     cursor: Cursor<'p>,
     seen: Option<Seen>,
@@ -44,7 +48,9 @@ impl<'p> Pulling<'_, 'p> {
         columns: &[Slot],
         want: Want,
     ) -> Flow<bool> {
-        let mut common = match self.common.remove(&output.node.id) {
+        let known = self.common.remove(&output.node.id);
+        let slots = &self.carried.slots;
+        let mut common = match known.filter(|it| output.is_kept_for(&it.outer_values, slots)) {
             Some(common) => common,
             None => self.begin_common(output, key, want)?,
         };
@@ -71,6 +77,7 @@ impl<'p> Pulling<'_, 'p> {
             cursor: None,
             rows: Rows::new(output.columns.len()),
             memory: self.ctx.large_values.kept_rows(),
+            outer_values: output.outer_values(&self.carried.slots),
         };
         match self.shared().zip(key).and_then(|(all, key)| all.find(key)) {
             None => common.cursor = Some(Cursor::new(&output.node, want)),
@@ -107,6 +114,7 @@ impl<'p> Recursion<'p> {
             step,
             is_distinct,
             columns,
+            kept,
         } = source
         else {
             unreachable!("other sources are not pulled");
@@ -115,6 +123,7 @@ impl<'p> Recursion<'p> {
             term: start,
             step,
             columns,
+            kept,
             want,
             cursor: Cursor::new(&start.node, want),
             seen: is_distinct.then(|| Seen::new(columns.len(), run)),
@@ -143,6 +152,9 @@ impl<'p> Recursion<'p> {
             }
             let added = std::mem::replace(&mut self.added, Rows::new(columns.len()));
             run.carried.working.insert(columns[0], Arc::new(added));
+            forget(self.kept, &mut run.carried.states, &mut run.carried.results);
+            run.common.retain(|id, _| !self.kept.contains(id));
+            run.pulled.rows.retain(|id, _| !self.kept.contains(id));
             self.memory[0] =
                 std::mem::replace(&mut self.memory[1], run.ctx.large_values.kept_rows());
             (self.term, self.cursor) = (self.step, Cursor::new(&self.step.node, self.want));
