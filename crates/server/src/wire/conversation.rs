@@ -24,7 +24,9 @@ use crate::wire::stream::Transport;
 use futures::StreamExt;
 use sql::cancel::{CancelToken, transaction_timeout};
 use sql::monitor::log;
-use sql::response::{Response, RowChunk, RowSet, RowSource, RowsTag, TransactionStatus};
+use sql::response::{
+    Response, ResultColumn, RowChunk, RowSet, RowSource, RowsTag, TransactionStatus,
+};
 use sql::session::Session;
 use sql::session::limits::TimeLimit;
 use std::future::poll_fn;
@@ -90,6 +92,8 @@ pub struct Conversation<'a, S> {
     at_rest: bool,
     /// An Execute or a COPY FROM was begun since then: a transaction may be open that the session's status does not show.
     is_under_way: bool,
+    /// A Describe of the unnamed portal is answered with the Execute that follows it: by these columns, unless its rows have others.
+    put_off: Option<Arc<[ResultColumn]>>,
     pauses: Pauses,
 }
 
@@ -119,6 +123,7 @@ impl<'a, S: Transport> Conversation<'a, S> {
             skipping: false,
             at_rest: true,
             is_under_way: false,
+            put_off: None,
             pauses: Pauses::default(),
         }
     }
@@ -472,6 +477,12 @@ impl<'a, S: Transport> Conversation<'a, S> {
     }
 
     async fn describe(&mut self, target: Target<'_>) -> Result<(), Failure> {
+        if target == Target::Portal("") && self.io.input.whole_execute_follows() {
+            self.put_off = self.session.put_off_description("");
+            if self.put_off.is_some() {
+                return Ok(());
+            }
+        }
         let cancel = &self.cancel;
         match target {
             Target::Statement(name) => {
@@ -522,7 +533,16 @@ impl<'a, S: Transport> Conversation<'a, S> {
                 || cancel.leave(),
                 pin!(session.execute(portal, max_rows, last)),
             )
-            .await?;
+            .await;
+        if let Some(bound) = self.put_off.take() {
+            let columns = match executed.as_ref().map(|it| &it.response) {
+                Ok(Response::Rows { set, .. }) => &set.columns,
+                _ => &bound,
+            };
+            let formats = expand_formats(&formats, columns.len())?;
+            self.io.output.row_description(columns, &formats);
+        }
+        let executed = executed?;
         let completion = self.respond(executed.response, Some(&formats)).await?;
         if !executed.suspended {
             // The client may take its time with Sync.

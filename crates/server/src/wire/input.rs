@@ -114,6 +114,11 @@ impl Input {
         rest.starts_with(&SYNC)
     }
 
+    /// Whether the next message is here, and an Execute of all rows of the unnamed portal.
+    pub fn whole_execute_follows(&self) -> bool {
+        self.buffer.starts_with(b"E\0\0\0\x09\0\0\0\0\0")
+    }
+
     /// The next password or SASL message, if it is here.
     pub fn next_auth(&mut self, limit: usize) -> Result<Option<Bytes>> {
         let Some(header) = self.buffer.first_chunk::<HEADER_BYTES>() else {

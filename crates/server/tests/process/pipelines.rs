@@ -177,3 +177,26 @@ fn a_pipeline_ends_where_leaving_cancels_it(client: &mut Raw, _: &Node) {
     client.0.shutdown(Shutdown::Write).expect("a socket");
     assert_eq!(client.until(0), ["57014"]);
 }
+
+#[test]
+fn an_unnamed_statement_shows_the_columns_of_a_definition_that_it_has_waited_for() {
+    const DESCRIBE: &[u8] = b"D\0\0\0\x06P\0";
+    let folder = tempfile::tempdir().expect("a folder");
+    let node = Node::start(folder.path());
+    let (mut migration, mut client) = (session(&node), session(&node));
+    migration.pipeline(&["CREATE TABLE t (a int)", "INSERT INTO t VALUES (1)"]);
+    migration.pipeline(&["BEGIN", "ALTER TABLE t ADD b int"]);
+    let update = parse("UPDATE t SET a = a + 1 RETURNING *");
+    client.send(&[&update, &bind(0), DESCRIBE, EXECUTE, SYNC]);
+    crate::node::eventually("the UPDATE waits", || {
+        let waiting = migration.pipeline(&["SELECT count(*) FROM pg_locks WHERE NOT granted"]);
+        (waiting == ["1"]).then_some(())
+    });
+    migration.pipeline(&["COMMIT"]);
+    let answers = std::iter::from_fn(|| client.message().filter(|it| it.0 != b'Z'));
+    let widths = answers.map(|(tag, body)| match tag {
+        b'T' | b'D' => format!("{} of {}", char::from(tag), body[1]),
+        _ => char::from(tag).to_string(),
+    });
+    assert_eq!(Vec::from_iter(widths), ["1", "2", "T of 2", "D of 2", "C"]);
+}

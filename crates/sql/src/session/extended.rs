@@ -1,8 +1,8 @@
 //! The extended protocol: Parse, Bind, Describe, Execute, Sync (manual, section 55.2.3).
 
 use super::listed::ListedStatement;
-use super::portals::{Formats, Portal, PortalState};
-use super::prepared::Prepared;
+use super::portals::{Description, Formats, Portal, PortalState};
+use super::prepared::{Prepared, columns_changed, same_columns};
 use super::retry::Place;
 use super::traces::{Commented, Origin};
 use super::{KeptStatement, Session, run};
@@ -92,6 +92,7 @@ impl Session {
             prepared,
             user_types,
             origin: origin.unwrap_or_default(),
+            has_fixed_columns: !name.is_empty(),
             _listed: listed,
         };
         self.statements.insert(name.to_string(), kept);
@@ -217,14 +218,26 @@ impl Session {
         limit.run(trace.during(current)).await
     }
 
-    /// A prepared statement. If the catalog has changed under its plan, it is made anew and kept.
+    /// A prepared statement. If the catalog has changed under its plan, it is made anew and kept. One whose rows would look
+    /// different from what the client was told is refused, on which drivers prepare it again.
     pub(super) async fn current_statement(&mut self, name: &str) -> Result<Arc<Prepared>> {
         let found = Arc::clone(self.statement(name)?);
         let current = self.current_kept(&found).await?;
         if let Some(kept) = self.statements.get_mut(name) {
+            if kept.has_fixed_columns
+                && !same_columns(found.columns.as_deref(), current.columns.as_deref())
+            {
+                return Err(columns_changed());
+            }
             kept.prepared = Arc::clone(&current);
         }
         Ok(current)
+    }
+
+    /// The client may know the statement's columns from now on. Returns whether it could not before.
+    fn fix_columns(&mut self, name: &str) -> bool {
+        let kept = self.statements.get_mut(name);
+        kept.is_some_and(|it| !std::mem::replace(&mut it.has_fixed_columns, true))
     }
 
     /// The types of a statement's parameters as clients are told them, domains among them.
@@ -261,6 +274,7 @@ impl Session {
         name: &str,
     ) -> Result<(Vec<u32>, Option<Arc<[ResultColumn]>>)> {
         let prepared = self.statement_for_message(name).await?;
+        self.fix_columns(name);
         let user_types = self
             .statements
             .get(name)
@@ -296,6 +310,21 @@ impl Session {
         Ok((columns.map(|it| &it[..]), formats))
     }
 
+    /// For a Describe of a portal that is about to be executed whole. Gives its present columns if the rows of that execution may be
+    /// described instead, and then lets them have others: the statement may have to wait for a definition of its table.
+    pub fn put_off_description(&mut self, name: &str) -> Option<Arc<[ResultColumn]>> {
+        self.refuse_failed_block().ok()?;
+        let portal = self.portals.get_mut(name).filter(|it| {
+            !matches!(it.prepared.statement, Statement::Fetch(_))
+                && it.description == Description::Bind
+                && matches!(it.state, PortalState::New)
+                && it.formats.len() <= 1
+        })?;
+        let columns = portal.prepared.columns.clone()?;
+        portal.description = Description::Execution;
+        Some(columns)
+    }
+
     /// Result formats of a portal.
     pub fn portal_formats(&self, name: &str) -> Result<Formats> {
         match (self.portals.get(name), self.cursors.get(name)) {
@@ -318,6 +347,10 @@ impl Session {
         let origin = origin.unwrap_or_default();
         self.trace_message(origin);
         let mut prepared = self.statement_for_message(statement).await?;
+        let description = match self.fix_columns(statement) {
+            true => Description::Bind,
+            false => Description::Statement,
+        };
         if !portal.is_empty() {
             self.require_free_cursor_name(portal)?;
             self.portals.check_room()?;
@@ -359,6 +392,7 @@ impl Session {
             params: values?,
             formats: result_formats.into(),
             state: PortalState::New,
+            description,
         };
         self.portals.insert(portal, portal_value);
         Ok(())
@@ -450,13 +484,13 @@ impl Session {
         }
         let prepared = Arc::clone(&portal.prepared);
         let params = std::mem::take(&mut portal.params);
-        let origin = portal.origin;
+        let (origin, described) = (portal.origin, portal.description != Description::Execution);
         self.trace_message(origin);
         self.note_query(&prepared.text);
         let place = Place {
             in_script: false,
             last,
-            described: true,
+            described,
         };
         let response = self
             .execute_prepared(prepared, &params, None, place)
@@ -527,6 +561,7 @@ impl Session {
 
     /// Sync: ends the implicit transaction of a pipeline.
     pub async fn sync(&mut self) -> Result<()> {
+        self.fix_columns("");
         self.note_client_waits();
         self.end_limits();
         if self.is_implicit() {

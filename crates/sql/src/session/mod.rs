@@ -380,6 +380,9 @@ struct KeptStatement {
     /// The places of parameters that the client has declared with a user's type, which may be a domain, and that type.
     user_types: Vec<(usize, u32)>,
     origin: traces::Origin,
+    /// A plan with other columns is an error. Not so for the unnamed statement until its Describe, Bind or Sync: PostgreSQL has the
+    /// locks of its tables from Parse on, so its clients do not expect that error.
+    has_fixed_columns: bool,
     /// Its line in `pg_prepared_statements`; the unnamed one has none.
     _listed: Option<Arc<ListedStatement>>,
 }

@@ -21,6 +21,18 @@ pub struct Portal {
     pub params: Vec<Datum>,
     pub formats: Formats,
     pub state: PortalState,
+    pub description: Description,
+}
+
+/// When the columns of a portal's rows are settled.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Description {
+    /// The client may know them from its statement.
+    Statement,
+    /// By Bind, unless the client's Describe is put off.
+    Bind,
+    /// By Execute, whose rows are then described.
+    Execution,
 }
 
 pub enum PortalState {

@@ -361,9 +361,7 @@ impl Session {
     }
 
     /// The plan of a statement that the client keeps, made anew if the catalog or the search path has changed
-    /// under it. What the client was told when it prepared the statement stays true: parameters keep
-    /// their types, and a statement whose rows would look different now is refused, on which drivers
-    /// prepare it again.
+    /// under it. Parameters keep the types that the client was told.
     pub(super) async fn current_kept(&mut self, kept: &Arc<Prepared>) -> Result<Arc<Prepared>> {
         self.refresh_settings();
         if self.is_current(kept) {
@@ -372,11 +370,7 @@ impl Session {
         let types = kept.parameter_types.iter();
         let catalog = self.catalog();
         let declared = types.map(|sql_type| catalog.sql_type(sql_type.oid(), -1));
-        let current = Box::pin(self.plan_again(kept, declared.collect())).await?;
-        if !same_columns(kept.columns.as_deref(), current.columns.as_deref()) {
-            return Err(columns_changed());
-        }
-        Ok(current)
+        Box::pin(self.plan_again(kept, declared.collect())).await
     }
 
     /// The types of the parameters in a query that is part of a statement of another kind, as in `DECLARE c CURSOR
