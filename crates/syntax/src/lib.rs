@@ -80,8 +80,8 @@ pub use query::{
 };
 pub use query::{defined_call, with_definitions};
 pub use statement::{
-    ChannelStatement, Discard, ExplainFormat, ExplainOptions, Isolation, SetValue, Statement,
-    TableLockMode, TransactionModes, changes_rows,
+    ChannelStatement, Discard, ExplainFormat, ExplainOptions, Isolation, LockTarget, SetValue,
+    Statement, TableLockMode, TransactionModes, changes_rows,
 };
 
 use parser::Parser;

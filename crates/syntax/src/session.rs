@@ -6,7 +6,9 @@ use crate::keywords::Keyword as K;
 use crate::lexer::{Symbol, TokenKind};
 use crate::names::{COLUMNS, FREE, folded};
 use crate::parser::Parser;
-use crate::statement::{Discard, Isolation, SetValue, Statement, TableLockMode, TransactionModes};
+use crate::statement::{
+    Discard, Isolation, LockTarget, SetValue, Statement, TableLockMode, TransactionModes,
+};
 use sqlparser::ast::{ObjectName, ObjectNamePart};
 use types::{Error, Result, SqlState};
 
@@ -602,8 +604,14 @@ impl Parser<'_> {
         self.eat(K::Table);
         let relations = self.list(|p| {
             let first = p.peek();
-            let name = sqlparser::ast::ObjectName(crate::name_parts(&p.relation()?).to_vec());
-            split(&name).ok_or_else(|| p.error_at(first, "syntax error"))
+            let written = p.relation()?;
+            let parts = split(&ObjectName(crate::name_parts(&written).to_vec()));
+            let (schema, name) = parts.ok_or_else(|| p.error_at(first, "syntax error"))?;
+            Ok(LockTarget {
+                schema,
+                name,
+                is_alone: crate::is_only(&written),
+            })
         })?;
         let mut mode = TableLockMode::Exclusive;
         if self.eat(K::In) {

@@ -130,10 +130,19 @@ pub enum Statement {
         concurrently: bool,
     },
     LockTable {
-        relations: Vec<(Option<String>, String)>,
+        relations: Vec<LockTarget>,
         mode: TableLockMode,
         no_wait: bool,
     },
+}
+
+/// A relation that LOCK TABLE names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LockTarget {
+    pub schema: Option<String>,
+    pub name: String,
+    /// ONLY: without its partitions and the tables that inherit from it.
+    pub is_alone: bool,
 }
 
 /// The modes of LOCK TABLE, by whom they keep out.

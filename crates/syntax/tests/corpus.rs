@@ -86,6 +86,7 @@ const DIFFERENT: &[(&str, &str)] = &[
         "operators before operators have parentheses between them",
     ),
     ("- - a", "the same"),
+    ("0o17", "integers may be written in other bases"),
     ("interval(0) '", "the precision of a literal counts"),
     (
         "JSON_",

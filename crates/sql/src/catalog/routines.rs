@@ -6,6 +6,7 @@ use super::lookups::Key;
 use super::polymorphic::Polymorphic;
 use crate::access::Grants;
 use crate::ddl::quote_ident;
+use crate::functions::{ArgType, Registry};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use types::routine::{Event, Mode, RoutineKind, Timing, Volatility};
@@ -160,6 +161,18 @@ impl Routine {
         self.inputs().map(|it| it.type_oid).collect()
     }
 
+    fn has_built_in_signature(&self) -> bool {
+        let declared = |argument: &ArgType| match argument {
+            ArgType::Exact(own) => Some(own.oid()),
+            ArgType::AnyElement => Some(pseudo::ANY_ELEMENT),
+            ArgType::AnyArray => Some(pseudo::ANY_ARRAY),
+            ArgType::Any => None,
+        };
+        let own = Vec::from_iter(self.inputs().map(|it| Some(it.type_oid)));
+        let mut built_in = Registry::built_in().overloads(&self.name).iter();
+        built_in.any(|it| it.arguments.iter().map(declared).eq(own.iter().copied()))
+    }
+
     /// With their places among all parameters.
     pub fn outputs(&self) -> impl Iterator<Item = (usize, &Parameter)> {
         self.parameters
@@ -247,10 +260,19 @@ impl Catalog {
         found
     }
 
+    /// Whether a call without a schema would mean this routine, and neither another one nor a built-in function with its parameters.
     pub fn is_routine_visible(&self, search_path: &[String], routine: &Routine) -> bool {
-        self.resolve_routines(routine.database, search_path, None, &routine.name)
-            .iter()
-            .any(|it| it.oid == routine.oid)
+        let found = self.resolve_routines(routine.database, search_path, None, &routine.name);
+        found.iter().any(|it| it.oid == routine.oid)
+            && (!routine.has_built_in_signature()
+                || self.precedes_system_schema(search_path, routine.schema))
+    }
+
+    /// Whether the search path names `pg_catalog`, and this schema before it.
+    pub fn precedes_system_schema(&self, search_path: &[String], schema: ObjectId) -> bool {
+        let end = search_path.iter().position(|it| it == "pg_catalog");
+        let own = self.schema(schema);
+        own.is_some_and(|own| search_path[..end.unwrap_or(0)].contains(&own.name))
     }
 
     /// With its schema if the search path does not find it, and quoted where SQL needs it.

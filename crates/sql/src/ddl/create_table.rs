@@ -84,7 +84,9 @@ pub(super) async fn create_with(
     locality::add_hidden_column(&mut table)?;
     settle_defaults(d, &mut table, &mut pending)?;
     todo.extend(create.constraints.iter().cloned().map(Todo::Table));
+    let copies = todo.split_off(todo.len() - after.copied_constraints);
     merge_keys(&table, &mut todo);
+    todo.extend(copies);
     // Keys first, for a foreign key may refer to the table itself.
     for turn in [Turn::PrimaryKey, Turn::Other, Turn::ForeignKey] {
         for constraint in todo.iter().filter(|constraint| constraint.turn() == turn) {

@@ -30,6 +30,8 @@ struct Including {
 pub(super) struct Afterwards {
     /// Indexes that belong to no constraint, with their comments.
     pub indexes: Vec<(ast::CreateIndex, Option<String>)>,
+    /// So many of the statement's last constraints are copies. Each stays one of its own, also if another has the same columns.
+    pub copied_constraints: usize,
     /// Statistics objects were asked for, and are not copied.
     pub lacks_statistics: bool,
     /// The tables whose comments are copied, and what else is.
@@ -99,6 +101,7 @@ pub(super) fn expand(
         let text = format!("CREATE TABLE x ({})", texts.join(", "));
         if let ast::Statement::CreateTable(spelt) = parsed(&text)? {
             whole.columns.extend(spelt.columns);
+            after.copied_constraints += spelt.constraints.len();
             whole.constraints.extend(spelt.constraints);
         }
     }

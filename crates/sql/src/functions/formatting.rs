@@ -25,10 +25,9 @@ pub(super) fn register(registry: &mut Registry) {
         ))
     });
     d.strict("to_char(interval, text) text", |_, args| {
-        text_datum(to_char::interval_to_char(
-            &interval(args, 0)?,
-            text(args, 1)?,
-        )?)
+        let template = text(args, 1)?;
+        let shown = to_char::interval_to_char(&interval(args, 0)?, template)?;
+        optional((!template.is_empty()).then_some(shown))
     });
     for signature in [
         "to_char(int4, text) text",
@@ -47,7 +46,10 @@ pub(super) fn register(registry: &mut Registry) {
             .map(Datum::TimestampTz)
     });
     d.strict("to_number(text, text) numeric", |_, args| {
-        to_char_number::to_number(text(args, 0)?, text(args, 1)?).map(Datum::Numeric)
+        match text(args, 1)? {
+            "" => Ok(Datum::Null),
+            template => to_char_number::to_number(text(args, 0)?, template).map(Datum::Numeric),
+        }
     });
 }
 

@@ -49,6 +49,31 @@ const NAMES: &[(&str, &str)] = &[
     ("-", "float8mi(float8, float8) float8"),
     ("*", "float8mul(float8, float8) float8"),
     ("/", "float8div(float8, float8) float8"),
+    ("&", "int2and(int2, int2) int2"),
+    ("|", "int2or(int2, int2) int2"),
+    ("#", "int2xor(int2, int2) int2"),
+    ("%", "int2mod(int2, int2) int2"),
+    ("&", "int4and(int4, int4) int4"),
+    ("|", "int4or(int4, int4) int4"),
+    ("#", "int4xor(int4, int4) int4"),
+    ("%", "int4mod(int4, int4) int4"),
+    ("&", "int8and(int8, int8) int8"),
+    ("|", "int8or(int8, int8) int8"),
+    ("#", "int8xor(int8, int8) int8"),
+    ("%", "int8mod(int8, int8) int8"),
+    ("+", "int2pl(int2, int2) int2"),
+    ("-", "int2mi(int2, int2) int2"),
+    ("*", "int2mul(int2, int2) int2"),
+    ("/", "int2div(int2, int2) int2"),
+    ("+", "float4pl(float4, float4) float4"),
+    ("-", "float4mi(float4, float4) float4"),
+    ("*", "float4mul(float4, float4) float4"),
+    ("/", "float4div(float4, float4) float4"),
+    ("&", "bitand(bit, bit) bit"),
+    ("|", "bitor(bit, bit) bit"),
+    ("#", "bitxor(bit, bit) bit"),
+    ("%", "numeric_mod(numeric, numeric) numeric"),
+    ("-", "interval_mi(interval, interval) interval"),
     ("+", "numeric_add(numeric, numeric) numeric"),
     ("-", "numeric_sub(numeric, numeric) numeric"),
     ("*", "numeric_mul(numeric, numeric) numeric"),
@@ -89,6 +114,12 @@ pub(super) fn register(registry: &mut Registry) {
     extremes!(d: "float4" "float4", "float8" "float8", "int2" "int2", "int4" "int4", "int8" "int8", "oid" "oid", "text_" "text");
     extremes!(d: "date_" "date", "interval_" "interval", "numeric_" "numeric", "time_" "time", "timestamp_" "timestamp");
     extremes!(d: "timestamptz_" "timestamptz", "array_" "anyarray");
+    d.strict("booland_statefunc(bool, bool) bool", |_, args| {
+        Ok(Datum::Bool(args.iter().all(|it| *it == Datum::Bool(true))))
+    });
+    d.strict("boolor_statefunc(bool, bool) bool", |_, args| {
+        Ok(Datum::Bool(args.contains(&Datum::Bool(true))))
+    });
     for (symbol, signature) in NAMES {
         let named = constant(signature);
         let mut operators = registry.overloads(&operator_function(symbol)).iter();

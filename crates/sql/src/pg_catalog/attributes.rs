@@ -189,7 +189,8 @@ pub fn default_oid(table: ObjectId, position: usize) -> ObjectId {
 
 /// A column's DEFAULT or generation expression as it is shown.
 pub fn default_shown(ctx: &StatementContext, table: &Table, column: &Column) -> Option<String> {
-    default_kept(ctx, table, column).map(|it| with_types(ctx, &it))
+    let shown = with_types(ctx, &default_kept(ctx, table, column)?);
+    Some(expression_text::in_session_style(ctx, shown))
 }
 
 /// The same for `pg_get_expr`, whose search path may be another than the statement's.

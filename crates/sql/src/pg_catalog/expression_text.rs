@@ -10,6 +10,7 @@ mod calls;
 mod forms;
 mod operators;
 mod signatures;
+mod styles;
 #[cfg(test)]
 mod tests;
 
@@ -19,6 +20,7 @@ use crate::query::casts::is_read_by_the_clock;
 use crate::query::type_names;
 use signatures::Signature;
 use sqlparser::ast::DataType;
+pub use styles::in_session_style;
 use types::{Datum, FormatContext, SqlType};
 
 /// Of an operand that IN or BETWEEN repeats. Without a bound, the text of nested ones would double with each level.

@@ -13,6 +13,7 @@ struct Function {
     oid: u32,
     name: &'static str,
     arguments: Vec<u32>,
+    is_aggregate: bool,
     is_variadic: bool,
     result: u32,
     returns_set: bool,
@@ -21,6 +22,7 @@ struct Function {
 /// Places in a line of the file.
 const NAME: usize = 1;
 const VARIADIC_TYPE: usize = 7;
+const KIND: usize = 9;
 const RETURNS_SET: usize = 13;
 const RESULT_TYPE: usize = 18;
 const ARGUMENT_TYPES: usize = 19;
@@ -35,6 +37,7 @@ static FUNCTIONS: LazyLock<Vec<Function>> = LazyLock::new(|| {
                 oid: fields.first()?.parse().ok()?,
                 name: fields.get(NAME)?,
                 arguments: types.filter_map(|oid| oid.parse().ok()).collect(),
+                is_aggregate: fields[KIND] == "a",
                 is_variadic: fields[VARIADIC_TYPE] != "0",
                 result: fields[RESULT_TYPE].parse().ok()?,
                 returns_set: fields[RETURNS_SET] == "t",
@@ -44,12 +47,22 @@ static FUNCTIONS: LazyLock<Vec<Function>> = LazyLock::new(|| {
             oid: it.oid,
             name: &it.name,
             arguments: it.input_types(),
+            is_aggregate: false,
             is_variadic: false,
             result: it.returns,
             returns_set: it.returns_set,
         }))
         .collect()
 });
+
+/// The parameters of each built-in aggregate of this name that is not polymorphic.
+pub fn aggregate_signatures(name: &str) -> impl Iterator<Item = Vec<ArgType>> {
+    let named = FUNCTIONS
+        .iter()
+        .filter(move |it| it.is_aggregate && it.name == name);
+    let exact = |oid: &u32| SqlType::from_oid(*oid).map(ArgType::Exact);
+    named.filter_map(move |it| it.arguments.iter().map(exact).collect())
+}
 
 fn type_oid(name: &str) -> Option<u32> {
     // The catalogs have texts in the place of such trees, and so have the functions that take them.
@@ -317,6 +330,7 @@ fn by_oid(oid: u32) -> Option<Function> {
             oid,
             name: found.name,
             arguments: found.argument_types(),
+            is_aggregate: false,
             is_variadic: found.function.variadic,
             result: found.result_type(),
             returns_set: found.returns_set,

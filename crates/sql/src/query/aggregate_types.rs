@@ -134,7 +134,7 @@ pub(crate) fn resolve(name: &str, types: &[SqlType], distinct: bool) -> Result<R
         return Ok(own.into());
     }
     Ok(match (name, types) {
-        ("count", _) => Resolved {
+        ("count", [_]) => Resolved {
             udaf: df::count::count_udaf(),
             arguments: types
                 .iter()

@@ -59,7 +59,9 @@ impl Binder<'_> {
         let joins_texts = match before {
             None => value.ty.uncollated().is_string(),
             Some(_) if value.ty.is_array() || LTREE.is(&value.ty) => false,
-            Some(_) => self.written_operator(written, &types)?.is_none(),
+            Some(_) => self
+                .written_operator(written, &types, site.scope)?
+                .is_none(),
         };
         match joins_texts {
             true => self.coerce(value, &SqlType::Text, true),

@@ -299,10 +299,13 @@ impl Binder<'_> {
                 .rules(&named.sql_type, domain.over)?
                 .unwrap_or_default();
             rules.not_null |= domain.not_null;
+            let over = (domain.over).and_then(|it| self.planner.catalog.named_type(it.oid));
+            let collation = over.and_then(|it| it.sql_type.collation());
+            let base = named.sql_type.collated(collation);
             for check in &domain.checks {
                 rules.checks.push((
                     check.name.clone(),
-                    self.value_condition(&check.expression, &named.sql_type)?,
+                    self.value_condition(&check.expression, &named.sql_type, &base)?,
                 ));
             }
         }
@@ -324,10 +327,14 @@ impl Binder<'_> {
         Ok(rules)
     }
 
-    fn value_condition(&mut self, text: &str, base: &SqlType) -> Result<Scalar> {
-        let schema = Schema::new(vec![crate::arrow_bridge::field("value", base, true)]);
+    /// A check of values of the type `own`. It sees them as those of `base`, which may have another collation.
+    fn value_condition(&mut self, text: &str, own: &SqlType, base: &SqlType) -> Result<Scalar> {
+        let schema = Schema::new(vec![crate::arrow_bridge::field("value", own, true)]);
         let schema = DFSchema::try_from(schema).map_err(from_datafusion)?;
-        let scope = Scope::of_schema(&schema);
+        let mut scope = Scope::of_schema(&schema);
+        if own.collation() != base.collation() {
+            scope.visible[0].value = self.coerce(scope.visible[0].value.clone(), base, false)?;
+        }
         let site = Site::plain(&scope, "check constraints");
         let condition = self.condition(&syntax::expression(text)?, &site, "CHECK")?;
         Scalar::compile(

@@ -49,17 +49,7 @@ impl Binder<'_> {
     pub(super) fn with_slice(&mut self, arguments: Vec<Typed>) -> Result<Typed> {
         let array = match arguments.first().map(|whole| &whole.ty) {
             Some(array @ SqlType::Array(_)) => array.clone(),
-            Some(SqlType::Jsonb) => {
-                return Err(Error::new(
-                    SqlState::DATATYPE_MISMATCH,
-                    "jsonb subscript does not support slices",
-                ));
-            }
-            other => {
-                return Err(super::array_expressions::not_subscripted(
-                    other.unwrap_or(&SqlType::Unknown),
-                ));
-            }
+            other => return Err(not_sliced(other.unwrap_or(&SqlType::Unknown))),
         };
         let mut all = Vec::with_capacity(arguments.len());
         for (at, argument) in arguments.into_iter().enumerate() {
@@ -79,5 +69,16 @@ impl Binder<'_> {
             ));
         }
         self.coerce(value, to, false)
+    }
+}
+
+/// The error of an assignment to a slice of a value that is no array.
+pub(crate) fn not_sliced(of: &SqlType) -> Error {
+    match of {
+        SqlType::Jsonb => Error::new(
+            SqlState::DATATYPE_MISMATCH,
+            "jsonb subscript does not support slices",
+        ),
+        other => super::array_expressions::not_subscripted(other),
     }
 }

@@ -550,7 +550,14 @@ impl Binder<'_> {
                 .into_iter()
                 .map(|value| self.explicit(value, &item_type))
                 .collect::<Result<Vec<_>>>()?;
-            return self.make_array(items, item_type);
+            let array = self.make_array(items, item_type)?;
+            if matches!(to, SqlType::Array(_)) {
+                return Ok(array);
+            }
+            // An `oidvector` or `int2vector` counts from 0, and no array is cast to one.
+            let (blank, null) = (text_literal(" "), text_literal("NULL"));
+            let text = self.call("array_to_string", vec![array, blank, null])?;
+            return self.explicit(text, to);
         }
         let value = self.expr(inner, site)?;
         self.explicit(value, to)

@@ -4,6 +4,7 @@ use super::binder::Binder;
 use super::common_rows::reads_working_table;
 use super::errors::from_datafusion;
 use super::expressions::Site;
+use super::from_lateral::{self, for_lateral_parts, for_other_parts, has_lateral};
 use super::from_order;
 use super::in_order::{is_routine_call, is_volatile, is_volatile_call};
 use super::later::later_name;
@@ -48,8 +49,7 @@ impl Binder<'_> {
         let mut all = self.side_by_side(items, &Vec::from_iter(0..items.len()), parent)?;
         let order = from_order::with_calls_first(items, &all.scopes, &all.acts, false);
         if !order.is_sorted() {
-            // An argument such as `t.*` may name one of them all the same.
-            all = self.side_by_side(items, &order, parent).unwrap_or(all);
+            all = self.side_by_side(items, &order, parent)?;
         }
         let mut scope = Scope::nested_in(parent);
         for own in all.scopes {
@@ -79,14 +79,16 @@ impl Binder<'_> {
             acts: vec![false; items.len()],
         };
         for (number, at) in order.iter().enumerate() {
-            let item = &items[*at];
+            let item = &*from_lateral::opened(&items[*at]);
+            let mut before = Scope::default();
+            if from_lateral::parts(item).any(has_lateral) {
+                for other in &order[..number] {
+                    before.append(all.scopes[*other].clone())?;
+                }
+            }
             let (plan, scope) = match all.plan.take() {
                 None => self.item_alone(item, parent)?,
                 Some(plan) if looks_left(item) => {
-                    let mut before = Scope::default();
-                    for other in &order[..number] {
-                        before.append(all.scopes[*other].clone())?;
-                    }
                     let passed = from_order::passed_by(order, number).map(|it| &items[it].relation);
                     let scope = enclosed(before.clone(), parent);
                     let plan = self.having_rows_of(plan, passed, &scope)?;
@@ -95,6 +97,11 @@ impl Binder<'_> {
                     all.acts[*at] = self.has_effects && from_order::is_call(item);
                     self.has_effects |= had_effects;
                     own?
+                }
+                Some(plan) if from_lateral::may_read(item, &before) => {
+                    let left = for_lateral_parts(enclosed(before, parent));
+                    let own = self.item_alone(item, Some(&left))?;
+                    (from_lateral::beside(plan, own.0)?, own.1)
                 }
                 Some(plan) => {
                     let own = self.item_alone(item, parent)?;
@@ -206,7 +213,7 @@ impl Binder<'_> {
                 return Err(Error::syntax("syntax error: a join without a condition"));
             }
             ast::JoinConstraint::On(condition) => {
-                let scope = enclosed(names.clone(), parent);
+                let scope = enclosed(names.clone(), for_other_parts(parent));
                 let site = Site::plain(&scope, "JOIN conditions");
                 let condition = self.filter(condition, &site, "JOIN/ON")?;
                 (vec![condition], names)
@@ -245,6 +252,24 @@ impl Binder<'_> {
                 Expr::Literal(datafusion::scalar::ScalarValue::Boolean(Some(true)), _)
             )
         };
+        if matches!(
+            join.relation,
+            ast::TableFactor::NestedJoin { alias: None, .. }
+        ) && from_lateral::reads(&right.plan, &left_plan)
+        {
+            let always = conditions
+                .is_empty()
+                .then(|| datafusion::logical_expr::lit(true));
+            let condition =
+                always.unwrap_or_else(|| super::expressions::balanced(conditions, Operator::And));
+            let plan = match kind {
+                JoinType::Left => super::nested::rows_that_meet(left_plan, right.plan, condition),
+                _ => LogicalPlanBuilder::from(from_lateral::beside(left_plan, right.plan)?)
+                    .filter(condition)
+                    .and_then(|b| b.build()),
+            };
+            return Ok((plan.map_err(from_datafusion)?, names));
+        }
         if kind == JoinType::Left
             && let (LogicalPlan::SubqueryAlias(alias), Some(query)) =
                 (&right.plan, needs_rows(&right.plan))
@@ -518,14 +543,16 @@ impl Binder<'_> {
                 alias,
                 sample: None,
             } => {
+                // Its own joins see all that it sees.
+                let around = Scope::nested_in(parent);
                 let outer = match (&left, lateral) {
                     (Some(left), true) => Some(left.scope),
-                    _ => None,
+                    (None, true) if parent.is_some_and(|it| it.is_lateral) => Some(&around),
+                    _ => for_other_parts(parent),
                 };
                 let name = alias.as_ref().map(|alias| fold(&alias.name));
-                let bound = self.within_item(name.as_deref(), |binder| match outer {
-                    Some(scope) => binder.deeper(|binder| binder.query(subquery, Some(scope))),
-                    None => binder.deeper(|binder| binder.query(subquery, parent)),
+                let bound = self.within_item(name.as_deref(), |binder| {
+                    binder.deeper(|binder| binder.query(subquery, outer))
                 })?;
                 let bound = self.settle_unknowns(bound)?;
                 let name = name.unwrap_or_else(|| self.qualifier(super::UNNAMED_SUBQUERY));
@@ -535,7 +562,8 @@ impl Binder<'_> {
                 table_with_joins,
                 alias: None,
             } => {
-                let own = self.item_alone(table_with_joins, parent)?;
+                let read = read_by(table_with_joins, left);
+                let own = self.item_alone(table_with_joins, read.as_ref().or(parent))?;
                 Ok(Factor {
                     plan: own.0,
                     names: own.1,
@@ -551,8 +579,10 @@ impl Binder<'_> {
                 if let ast::SetExpr::Select(select) = &mut *query.body {
                     select.from = vec![(**table_with_joins).clone()];
                 }
-                let bound = self.deeper(|binder| binder.query(&query, parent))?;
-                self.derived(bound, &fold(&alias.name), Some(alias), false)
+                let read = read_by(table_with_joins, left);
+                let outer = read.as_ref().or(parent);
+                let bound = self.deeper(|binder| binder.query(&query, outer))?;
+                self.derived(bound, &fold(&alias.name), Some(alias), read.is_some())
             }
             ast::TableFactor::Table {
                 name,
@@ -575,6 +605,12 @@ pub(super) fn enclosed<'a>(names: Scope<'static>, parent: Option<&'a Scope<'a>>)
     }
 }
 
+/// The names to the left of a join in parentheses, if a lateral part of it may read one.
+fn read_by<'a>(join: &ast::TableWithJoins, left: Option<Left<'a>>) -> Option<Scope<'a>> {
+    let left = left.filter(|it| from_lateral::may_read(join, it.scope))?;
+    Some(for_lateral_parts(left.scope.clone()))
+}
+
 /// Whether an item may take from the items before it. With a RIGHT or FULL JOIN in it, it is not made row by row:
 /// rows without a partner would come once for each row before them.
 fn looks_left(item: &ast::TableWithJoins) -> bool {
@@ -585,8 +621,7 @@ fn looks_left(item: &ast::TableWithJoins) -> bool {
             J::Right(_) | J::RightOuter(_) | J::FullOuter(_)
         )
     };
-    let lateral = is_lateral(&item.relation) || item.joins.iter().any(|j| is_lateral(&j.relation));
-    lateral && !item.joins.iter().any(whole)
+    from_lateral::parts(item).any(has_lateral) && !item.joins.iter().any(whole)
 }
 
 pub(super) fn is_lateral(factor: &ast::TableFactor) -> bool {

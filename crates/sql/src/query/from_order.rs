@@ -10,6 +10,7 @@ use super::binder::Binder;
 use super::errors::from_datafusion;
 use super::expressions::Site;
 use super::from::{enclosed, is_lateral};
+use super::from_lateral::for_other_parts;
 use super::names::fold;
 use super::scope::Scope;
 use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder};
@@ -67,9 +68,7 @@ impl Binder<'_> {
         if order.is_sorted() {
             return Ok(written);
         }
-        // An argument such as `t.*` may name one of them all the same.
-        let moved = self.calls_in_order(left, before, calls, &order, parent);
-        Ok(moved.unwrap_or(written))
+        self.calls_in_order(left, before, calls, &order, parent)
     }
 
     /// Each condition sees the names that it sees as written, and is tested as soon as they are all there.
@@ -97,7 +96,7 @@ impl Binder<'_> {
             while let Some(own) = scopes.get_mut(tested).and_then(Option::take) {
                 names.append(own)?;
                 if let Some(JoinConstraint::On(on)) = inner_constraint(&calls[tested]) {
-                    let scope = enclosed(names.clone(), parent);
+                    let scope = enclosed(names.clone(), for_other_parts(parent));
                     joined.0 = self.kept_by(joined.0, on, &scope)?;
                 }
                 tested += 1;
@@ -211,20 +210,49 @@ fn added_to(known: &Scope<'_>, all: &Scope<'_>) -> Scope<'static> {
 }
 
 /// Whether an item has a name that may mean something in the scope.
-fn may_refer_to(item: &ast::TableWithJoins, scope: &Scope<'_>) -> bool {
-    let is_known = |name: &ast::Ident| {
-        let name = fold(name);
-        scope.relations.iter().any(|it| it.alias == name)
-            || scope.visible.iter().any(|it| it.name == name)
-    };
-    let found = syntax::walk::expressions(item, |expr| match expr {
-        ast::Expr::Identifier(name) if is_known(name) => ControlFlow::Break(()),
-        ast::Expr::CompoundIdentifier(path) if path[..path.len() - 1].iter().any(is_known) => {
-            ControlFlow::Break(())
+pub(super) fn may_refer_to(item: &impl ast::Visit, scope: &Scope<'_>) -> bool {
+    syntax::walk::visit(item, &mut NameIn(scope)).is_break()
+}
+
+/// Finds a name of this scope.
+struct NameIn<'a>(&'a Scope<'a>);
+
+impl NameIn<'_> {
+    fn find<'n>(&self, names: impl IntoIterator<Item = &'n ast::Ident>) -> ControlFlow<()> {
+        let is_known = |name: String| {
+            self.0.relations.iter().any(|it| it.alias == name)
+                || self.0.visible.iter().any(|it| it.name == name)
+        };
+        match names.into_iter().map(fold).any(is_known) {
+            true => ControlFlow::Break(()),
+            false => ControlFlow::Continue(()),
         }
-        _ => ControlFlow::Continue(()),
-    });
-    found.is_break()
+    }
+
+    fn find_row(&self, relation: &ast::ObjectName) -> ControlFlow<()> {
+        self.find(relation.0.iter().filter_map(ast::ObjectNamePart::as_ident))
+    }
+}
+
+impl ast::Visitor for NameIn<'_> {
+    type Break = ();
+
+    fn pre_visit_expr(&mut self, expr: &ast::Expr) -> ControlFlow<()> {
+        match expr {
+            ast::Expr::Identifier(name) => self.find([name]),
+            ast::Expr::CompoundIdentifier(path) => self.find(&path[..path.len() - 1]),
+            ast::Expr::QualifiedWildcard(relation, _) => self.find_row(relation),
+            _ => ControlFlow::Continue(()),
+        }
+    }
+
+    fn pre_visit_select(&mut self, select: &ast::Select) -> ControlFlow<()> {
+        use ast::SelectItemQualifiedWildcardKind::ObjectName;
+        select.projection.iter().try_for_each(|item| match item {
+            ast::SelectItem::QualifiedWildcard(ObjectName(relation), _) => self.find_row(relation),
+            _ => ControlFlow::Continue(()),
+        })
+    }
 }
 
 /// Whether it is the join that an UPDATE adds for its values, which the user has not written.

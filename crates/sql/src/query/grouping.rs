@@ -246,8 +246,12 @@ impl Binder<'_> {
         };
         let value = self.settled_expr(expr, &site)?;
         check_sortable(&value.ty)?;
-        let value = value.expr;
+        let (ty, value) = (value.ty, value.expr);
         let item = keys.items.iter().position(|item| item.value.expr == value);
+        // Equal constants within other expressions keep their value where this one is not grouped by.
+        if keys.sets && matches!(value, Expr::Literal(..)) {
+            return item.map_or_else(|| Ok(by_itself(value, &ty)), |at| keys.item(at, self));
+        }
         keys.named.push((value.clone(), item));
         Ok(value)
     }

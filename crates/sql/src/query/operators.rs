@@ -29,7 +29,7 @@ impl<'p> Binder<'p> {
     ) -> Result<Typed> {
         if syntax::words_of(left).is_some() {
             let value = self.expr(right, site)?;
-            return self.prefix_operator(op, right, value);
+            return self.prefix_operator(op, right, value, site);
         }
         if let Some(negated) = syntax::xml::document_test(right) {
             return self.document_test(left, negated, site);
@@ -47,7 +47,7 @@ impl<'p> Binder<'p> {
         }
         let written = (Some(left), op, right);
         let (left, right) = (self.expr(left, site)?, self.expr(right, site)?);
-        if let Some(found) = self.written_operator(written, &[&left.ty, &right.ty])? {
+        if let Some(found) = self.written_operator(written, &[&left.ty, &right.ty], site.scope)? {
             return self.apply_operator(found, vec![left, right]);
         }
         // With a schema, it is no operator of a user's in another one.
@@ -404,7 +404,12 @@ impl<'p> Binder<'p> {
             other => return Err(Error::unsupported(format!("operator {other}"))),
         };
         let value = self.expr(expr, site)?;
-        self.prefix_operator(&ast::BinaryOperator::Custom(symbol.into()), expr, value)
+        self.prefix_operator(
+            &ast::BinaryOperator::Custom(symbol.into()),
+            expr,
+            value,
+            site,
+        )
     }
 
     /// `operand` is what `value` was bound from.
@@ -413,8 +418,9 @@ impl<'p> Binder<'p> {
         op: &ast::BinaryOperator,
         operand: &ast::Expr,
         value: Typed,
+        site: &Site<'_>,
     ) -> Result<Typed> {
-        if let Some(found) = self.written_operator((None, op, operand), &[&value.ty])? {
+        if let Some(found) = self.written_operator((None, op, operand), &[&value.ty], site.scope)? {
             return self.apply_operator(found, vec![value]);
         }
         let symbol = operator_symbol(op)?;

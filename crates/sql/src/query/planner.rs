@@ -5,7 +5,7 @@ use super::coerce::CastContext;
 use super::expressions::Site;
 use super::returned::Surrounding;
 use super::routine_bodies::Bodies;
-use super::scope::{HIDDEN, Scope};
+use super::scope::{DOMAIN, HIDDEN, Scope};
 use crate::arrow_bridge::scalar_value;
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{ObjectId, Table};
@@ -371,17 +371,19 @@ impl<'a> Planner<'a> {
     /// of the table's schema under it, so that expressions may write `schema.table.column`.
     pub fn table_schema(table: &Table, alias: &str) -> Result<DFSchema> {
         let mut schema = super::provider::arrow_schema(table);
-        for hidden in table.hidden_column().into_iter().chain(table.xmin_column()) {
-            let mut fields = schema.fields.to_vec();
-            for field in fields
-                .iter_mut()
-                .filter(|it| *it.name() == table.columns[hidden].name)
-            {
-                let metadata = Arc::make_mut(field).metadata_mut();
-                metadata.insert(HIDDEN.to_owned(), String::new());
+        let hidden = [table.hidden_column(), table.xmin_column()];
+        let mut fields = schema.fields.to_vec();
+        for (field, (position, column)) in fields.iter_mut().zip(table.live_columns()) {
+            let domain = column.domain.filter(|it| !it.array);
+            let marks = [
+                (hidden.contains(&Some(position))).then(|| (HIDDEN, String::new())),
+                domain.map(|it| (DOMAIN, it.oid.to_string())),
+            ];
+            for (key, value) in marks.into_iter().flatten() {
+                (Arc::make_mut(field).metadata_mut()).insert(key.to_owned(), value);
             }
-            schema.fields = fields.into();
         }
+        schema.fields = fields.into();
         if alias == table.name {
             (schema.metadata).insert(table.name.clone(), table.schema.to_string());
         }

@@ -416,8 +416,8 @@ impl Binder<'_> {
             return Ok(None);
         };
         let element = list.ty.element_type().unwrap_or(SqlType::Unknown);
-        let Some(found) = self.written_operator((Some(left), op, right), &[&value.ty, &element])?
-        else {
+        let (written, types) = ((Some(left), op, right), [&value.ty, &element]);
+        let Some(found) = self.written_operator(written, &types, site.scope)? else {
             return Ok(None);
         };
         let one = self.apply_to_element(found, value)?;

@@ -25,6 +25,17 @@ use syntax::procedural::Conflict;
 use types::routine::RoutineKind;
 use types::{CompositeType, Error, Result, SqlState, SqlType};
 
+/// The built-in functions and aggregates that take a row, and may be written as its columns. Active Record sorts by `t.count`.
+const OF_ROWS: [&str; 7] = [
+    "array_agg",
+    "count",
+    "json_agg",
+    "jsonb_agg",
+    "row_to_json",
+    "to_json",
+    "to_jsonb",
+];
+
 /// Levels of functions that are inlined into each other.
 const MAX_INLINED: usize = 6;
 
@@ -187,7 +198,7 @@ impl Binder<'_> {
         }
     }
 
-    /// `t.f` and `(t).f` as `f(t)` (manual, section 8.16.5). `None`: there is no such function of a user's.
+    /// `t.f` and `(t).f` as `f(t)` (manual, section 8.16.5). `None`: there is no such function.
     pub(super) fn computed_column(
         &mut self,
         row: &str,
@@ -198,7 +209,10 @@ impl Binder<'_> {
         let Ok(ast::Expr::Function(call)) = syntax::expression(&format!("{name}({row})")) else {
             return Ok(None);
         };
-        let value = self.routine_in_expression(&call, site)?;
+        let mut value = self.routine_in_expression(&call, site)?;
+        if value.is_none() && OF_ROWS.contains(&name.as_str()) {
+            value = Some(self.function(&call, site)?);
+        }
         // Its text would not follow the function when that is renamed.
         let around = &self.planner.surrounding;
         match value.is_some() && (around.is_definition || around.is_unchecked) {

@@ -11,6 +11,7 @@ use crate::catalog::polymorphic::{Polymorphic, Shape, kind_of};
 use crate::catalog::routines::{Parameter, Routine, pseudo};
 use crate::functions::extensions;
 use crate::functions::{ArgType, ScalarFunction, Volatility, signature};
+use crate::pg_catalog::function_names::aggregate_signatures;
 use crate::routines::Callee;
 use sqlparser::ast;
 use std::sync::Arc;
@@ -107,7 +108,10 @@ impl Binder<'_> {
         let types: Vec<SqlType> = values.iter().map(|it| it.ty.clone()).collect();
         let is_plain = passed.iter().all(|it| matches!(it, Passed::ByPosition));
         let mut overloads = match is_plain && schema.is_empty() {
-            true => planner.registry.overloads(name).to_vec(),
+            true => {
+                let functions = planner.registry.overloads(name).iter().cloned();
+                Vec::from_iter(functions.chain(aggregate_signatures(name).map(overload)))
+            }
             false => Vec::new(),
         };
         let mut built_in = overloads.len();
@@ -143,10 +147,7 @@ impl Binder<'_> {
                         && is_variadic(other) == is_variadic(routine);
                 }
                 None => {
-                    overloads.push(ScalarFunction {
-                        arguments,
-                        ..signature("routine() text", Volatility::Volatile)
-                    });
+                    overloads.push(overload(arguments));
                     candidates.push((routine, places, false));
                 }
             }
@@ -330,6 +331,14 @@ impl Binder<'_> {
         };
         let value = self.coerce(value, &wanted, false)?;
         self.as_declared(value, parameter.type_oid).map(Some)
+    }
+}
+
+/// What stands for a routine or an aggregate when overloads are compared.
+fn overload(arguments: Vec<ArgType>) -> ScalarFunction {
+    ScalarFunction {
+        arguments,
+        ..signature("routine() text", Volatility::Volatile)
     }
 }
 

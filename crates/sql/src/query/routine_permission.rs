@@ -94,9 +94,7 @@ impl<'p> Binder<'p> {
     /// Whether the search path has the schema before `pg_catalog`, which comes first unless it is named.
     pub(super) fn precedes_system_schema(&self, schema: ObjectId) -> bool {
         let path = &self.planner.settings.search_path;
-        let end = path.iter().position(|it| it == "pg_catalog").unwrap_or(0);
-        let own = self.planner.catalog.schema(schema);
-        own.is_some_and(|own| path[..end].contains(&own.name))
+        self.planner.catalog.precedes_system_schema(path, schema)
     }
 
     /// Whether the routine takes the place of a built-in one with its parameters. In a text of the catalog's it has its id if it does.

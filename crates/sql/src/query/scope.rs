@@ -59,6 +59,8 @@ pub(crate) struct Visible {
 
 /// Before the name of a derived table's column that is to be hidden, and in the metadata of such a field. No client can write it.
 pub(crate) const HIDDEN: &str = "\u{1}hidden ";
+/// In the metadata of a field: the object id of its domain.
+pub(super) const DOMAIN: &str = "domain";
 /// The planner's name for a subquery in FROM that has no alias.
 pub(crate) const UNNAMED_SUBQUERY: &str = "unnamed subquery";
 
@@ -142,6 +144,8 @@ pub(crate) struct Scope<'p> {
     pub aggregates: bool,
     /// There are none before its select list is bound.
     pub keys: super::written_keys::WrittenKeys,
+    /// It has the items to the left of a join, which only the lateral parts of that join see.
+    pub is_lateral: bool,
 }
 
 impl<'p> Scope<'p> {
@@ -227,6 +231,8 @@ impl<'p> Scope<'p> {
     pub fn of_schema(schema: &DFSchema) -> Scope<'static> {
         let mut scope = Scope::default();
         for (qualifier, field) in schema.iter() {
+            let domain = field.metadata().get(DOMAIN);
+            let domain = domain.and_then(|it| it.parse().ok());
             let visible = Visible {
                 name: field.name().clone(),
                 value: Typed::new(
@@ -236,7 +242,7 @@ impl<'p> Scope<'p> {
                 declared_modifier: true,
                 table: 0,
                 attribute: 0,
-                domain: None,
+                domain: domain.map(|oid| DomainUse { oid, array: false }),
                 hidden: field.metadata().contains_key(HIDDEN),
             };
             if let Some(qualifier) = qualifier {

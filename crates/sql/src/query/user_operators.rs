@@ -42,6 +42,7 @@ impl<'p> Binder<'p> {
         &self,
         (left, op, right): (Option<&ast::Expr>, &ast::BinaryOperator, &ast::Expr),
         types: &[&SqlType],
+        scope: &Scope<'_>,
     ) -> Result<Option<UserOperator<'p>>> {
         let schema = match op {
             ast::BinaryOperator::PGCustomBinaryOperator(parts) if parts.len() == 2 => {
@@ -80,10 +81,12 @@ impl<'p> Binder<'p> {
             return Ok(None);
         };
         rights.use_schema(&schema_name(planner.catalog, first.schema))?;
+        let operands = left.into_iter().chain([right]).zip(&types);
+        let exact = self.of_domains(&named, operands, scope);
         // Where none of them fits, the choice among the others is as ever.
-        let found = match self.best_operator(&named, Vec::new(), &types) {
+        let found = match self.best_operator(exact.as_ref().unwrap_or(&named), Vec::new(), &types) {
             Ok(None) => None,
-            found if schema.is_some() => found?,
+            found if schema.is_some() || exact.is_some() => found?,
             _ => {
                 self.best_operator(&named, self.built_in_operators(op, &symbol, &types), &types)?
             }
@@ -94,6 +97,27 @@ impl<'p> Binder<'p> {
             calls.lock().operators.push((written, oid));
         }
         Ok(found)
+    }
+
+    /// The operator that is declared for just the operands' types, if a domain is among those. It comes before all that take the base
+    /// types. A constant without a type has that of the other operand.
+    fn of_domains<'e>(
+        &self,
+        named: &[&'p Lesser],
+        operands: impl Iterator<Item = (&'e ast::Expr, &'e SqlType)>,
+        scope: &Scope<'_>,
+    ) -> Option<Vec<&'p Lesser>> {
+        let (mut declared, mut domain) = (Vec::new(), None);
+        for (written, ty) in operands {
+            let own = self.domain_of(written, ty, scope).filter(|it| !it.array);
+            let own = own.map(|it| it.oid);
+            domain = domain.or(own);
+            declared.push(own.or((*ty != SqlType::Unknown).then(|| ty.oid())));
+        }
+        let domain = domain?;
+        let declared = Vec::from_iter(declared.into_iter().map(|it| it.unwrap_or(domain)));
+        let found = named.iter().find(|it| it.signature() == declared)?;
+        Some(vec![*found])
     }
 
     /// The value of a user's operator for operands that no built-in one takes.

@@ -270,7 +270,7 @@ impl Parser<'_> {
     }
 
     /// `schema.+`
-    fn qualified_operator(&mut self) -> Result<ObjectName> {
+    pub(super) fn qualified_operator(&mut self) -> Result<ObjectName> {
         let mut parts = Vec::new();
         while self.at_column_id() {
             parts.push(self.column_id()?);

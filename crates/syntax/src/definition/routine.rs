@@ -270,11 +270,15 @@ impl Parser<'_> {
             "initcond" => RoutineOption::Initial(self.any_constant()?),
             "parallel" => self.parallel()?,
             "combinefunc" | "sspace" | "finalfunc_modify" | "msfunc" | "minvfunc" | "mstype"
-            | "msspace" | "mfinalfunc" | "mfinalfunc_modify" | "minitcond"
+            | "msspace" | "mfinalfunc" | "mfinalfunc_modify" | "minitcond" | "sortop"
                 if has_value =>
             {
                 match name.as_str() {
                     "mstype" => drop(self.data_type()?),
+                    "sortop" if self.eat(K::Operator) => {
+                        drop(self.in_parens(Self::qualified_operator)?)
+                    }
+                    "sortop" => drop(self.qualified_operator()?),
                     _ => drop(self.expression()?),
                 }
                 self.leave_out(

@@ -5,6 +5,7 @@ use crate::catalog::polymorphic::Polymorphic;
 use crate::catalog::routines::{Aggregate, Routine, pseudo};
 use crate::ddl::{DdlContext, quote_ident};
 use crate::query::FunctionUdf;
+use crate::query::casts::CastUdf;
 use crate::query::type_names::kept_name;
 use datafusion::common::DFSchema;
 use datafusion::logical_expr::Expr;
@@ -117,7 +118,12 @@ fn part(d: &DdlContext<'_>, name: &ObjectName, types: &[u32]) -> Result<Part> {
         None,
         &mut declared,
     )?;
-    let function = match &call {
+    // The check of a domain stands around a call that returns one.
+    let call = match &call {
+        Expr::ScalarFunction(check) if CastUdf::of(&check.func).is_some() => &check.args[0],
+        call => call,
+    };
+    let function = match call {
         Expr::ScalarFunction(call) => FunctionUdf::of(&call.func).map(|it| &it.function),
         _ => None,
     };

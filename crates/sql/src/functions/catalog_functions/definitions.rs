@@ -4,6 +4,7 @@ use super::session::search_path;
 use super::*;
 use crate::ddl::short_names::with_short_names;
 use crate::dml::updatable;
+use crate::pg_catalog::expression_text::in_session_style;
 use crate::pg_catalog::extension_names::Qualifier;
 use crate::pg_catalog::rules::view_text_as;
 use crate::pg_catalog::{expression_text, with_types};
@@ -153,11 +154,14 @@ fn expression(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
         true => with_short_names(ctx, named, syntax::expression),
         false => named.into(),
     };
-    if named == given && !pretty {
-        return Ok(text(&with_types(ctx, given)));
-    }
-    let shown = expression_text::shown_again(&named, table, pretty);
-    Ok(text(&with_types(ctx, &syntax::readable(&shown))))
+    let shown = match named == given && !pretty {
+        true => with_types(ctx, given),
+        false => {
+            let shown = expression_text::shown_again(&named, table, pretty);
+            with_types(ctx, &syntax::readable(&shown))
+        }
+    };
+    Ok(text(&in_session_style(ctx, shown)))
 }
 
 fn constraint_definition(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
@@ -171,7 +175,7 @@ fn constraint_definition(ctx: &StatementContext, args: &[Datum]) -> Result<Datum
         })
         .or_else(|| crate::pg_catalog::domains::check_definition(ctx, oid, pretty))
         .or_else(|| trigger_constraint(ctx, oid).map(String::from))
-        .map(|shown| with_types(ctx, &shown));
+        .map(|shown| in_session_style(ctx, with_types(ctx, &shown)));
     Ok(optional_text(shown.as_deref()))
 }
 

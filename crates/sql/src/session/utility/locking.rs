@@ -7,14 +7,14 @@ use crate::session::regions::MAX_RELOCKS;
 use crate::session::{Session, run};
 use crate::table_codec::table_lock_key;
 use std::collections::BTreeSet;
-use syntax::TableLockMode;
+use syntax::{LockTarget, TableLockMode};
 use txn::kv::{LockMode, WaitPolicy};
 use types::{Error, Result, SqlState};
 
 impl Session {
     pub(super) async fn run_lock(
         &mut self,
-        relations: &[(Option<String>, String)],
+        relations: &[LockTarget],
         mode: TableLockMode,
         no_wait: bool,
     ) -> Result<&'static str> {
@@ -31,24 +31,18 @@ impl Session {
             true => WaitPolicy::NoWait,
             false => self.wait_policy(),
         };
-        'names: for (schema, name) in relations {
+        'names: for target in relations {
             let asked = self.active_mut()?.txn.locks_asked();
-            let mut tables = self.tables_behind(schema.as_deref(), name, needed)?;
+            let mut tables = self.tables_behind(target, needed)?;
             if !exclusive && self.active_mut()?.has_whole_snapshot() {
                 continue;
             }
             for _ in 0..MAX_RELOCKS {
                 for table in &tables {
-                    match mode {
-                        TableLockMode::Exclusive => self.lock_out_writers(*table, policy).await?,
-                        TableLockMode::BesideWriters => {
-                            self.lock_beside_writers(*table, policy).await?
-                        }
-                        TableLockMode::AsWriter => self.lock_as_writer(*table, policy).await?,
-                    }
+                    self.lock_table(*table, mode, policy).await?;
                 }
                 // Who was waited for may have given the name to another table, or the table more partitions.
-                let now = self.tables_behind(schema.as_deref(), name, needed)?;
+                let now = self.tables_behind(target, needed)?;
                 if now == tables {
                     continue 'names;
                 }
@@ -62,6 +56,27 @@ impl Session {
         Ok("LOCK TABLE")
     }
 
+    async fn lock_table(
+        &mut self,
+        oid: ObjectId,
+        mode: TableLockMode,
+        policy: WaitPolicy,
+    ) -> Result<()> {
+        let locked = match mode {
+            TableLockMode::Exclusive => self.lock_out_writers(oid, policy).await,
+            TableLockMode::BesideWriters => self.lock_beside_writers(oid, policy).await,
+            TableLockMode::AsWriter => self.lock_as_writer(oid, policy).await,
+        };
+        // No shard knows the table's name.
+        locked.map_err(|error| match (self.catalog().table(oid), policy) {
+            (Some(table), WaitPolicy::NoWait) if error.state == SqlState::LOCK_NOT_AVAILABLE => {
+                let message = format!("could not obtain lock on relation \"{}\"", table.name);
+                Error::new(error.state, message)
+            }
+            _ => error,
+        })
+    }
+
     /// As the definitions do that admit writers.
     async fn lock_beside_writers(&mut self, oid: ObjectId, policy: WaitPolicy) -> Result<()> {
         let (txn, key) = (&mut self.active_mut()?.txn, table_lock_key(oid));
@@ -70,13 +85,9 @@ impl Session {
     }
 
     /// What LOCK TABLE locks for a name.
-    pub(super) fn tables_behind(
-        &self,
-        schema: Option<&str>,
-        name: &str,
-        needed: Privileges,
-    ) -> Result<BTreeSet<ObjectId>> {
-        let relation = self.relation(schema, name)?;
+    fn tables_behind(&self, target: &LockTarget, needed: Privileges) -> Result<BTreeSet<ObjectId>> {
+        let name = &target.name;
+        let relation = self.relation(target.schema.as_deref(), name)?;
         if !matches!(relation, Relation::Table(_) | Relation::View(_)) {
             return Err(Error::new(
                 SqlState::WRONG_OBJECT_TYPE,
@@ -85,7 +96,11 @@ impl Session {
         }
         let catalog = self.catalog();
         let rights = self.expr_settings.authority.rights(&catalog);
-        tables_to_lock(&catalog, &rights, relation.oid(), needed)
+        let mut tables = tables_to_lock(&catalog, &rights, relation.oid(), needed)?;
+        if target.is_alone && matches!(relation, Relation::Table(_)) {
+            tables.retain(|it| *it == relation.oid());
+        }
+        Ok(tables)
     }
 }
 
