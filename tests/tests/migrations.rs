@@ -401,3 +401,39 @@ fn an_older_snapshot_reads_beside_a_new_unique_index_and_does_not_write() {
         .expect_err("it lacks the index");
     assert_eq!(error.state, types::SqlState::SERIALIZATION_FAILURE);
 }
+
+#[test]
+fn a_lock_of_only_the_parent_admits_the_writers_of_its_partitions() {
+    let mut stage = with_tables();
+    stage.ok(MIGRATION, "BEGIN; LOCK TABLE ONLY p");
+    stage.ok(WRITER, "INSERT INTO p1 VALUES (1)");
+    let refused = stage.act(WRITER, "BEGIN; LOCK p1, p NOWAIT");
+    assert_eq!(
+        refused.expect("it does not wait").unwrap_err().message,
+        "could not obtain lock on relation \"p\""
+    );
+    assert!(stage.act(NEXT_WRITER, "INSERT INTO p VALUES (1)").is_none());
+    stage.ok(MIGRATION, "COMMIT");
+    stage.wait(NEXT_WRITER).expect("the lock is gone");
+}
+
+#[test]
+fn a_routine_that_has_waited_for_a_definition_returns_the_new_columns() {
+    let mut stage = with_tables();
+    stage.ok(
+        WRITER,
+        "INSERT INTO t VALUES (1);
+         CREATE FUNCTION touched() RETURNS text LANGUAGE plpgsql AS $$
+         DECLARE changed record;
+         BEGIN UPDATE t SET a = a RETURNING * INTO changed; RETURN changed; END $$",
+    );
+    stage.ok(MIGRATION, "BEGIN; ALTER TABLE t ADD b text DEFAULT 'new'");
+    assert!(stage.act(WRITER, "SELECT touched()").is_none());
+    stage.ok(MIGRATION, "COMMIT");
+    assert_eq!(stage.wait(WRITER).expect("it has waited"), ["(1,new)"]);
+    stage.ok(MIGRATION, "BEGIN; ALTER TABLE t DROP b");
+    assert!(stage.act(WRITER, "SELECT touched()").is_none());
+    stage.ok(MIGRATION, "COMMIT");
+    let refused = stage.wait(WRITER).unwrap_err();
+    assert_eq!(refused.message, "cached plan must not change result type");
+}

@@ -17,7 +17,7 @@ impl Program {
         targets
             .map(|target| match target.path.first()? {
                 Access::Field(name) => Some(name.clone()),
-                Access::Subscript(_) => None,
+                Access::Subscript(_) | Access::Slice(_) => None,
             })
             .collect()
     }

@@ -122,6 +122,8 @@ pub struct Target {
 pub enum Access {
     Field(String),
     Subscript(FragmentId),
+    /// `[lower:upper]`, of which each may be left out.
+    Slice([Option<FragmentId>; 2]),
 }
 
 #[derive(Debug)]

@@ -228,18 +228,29 @@ impl<'t> Reader<'t> {
             if self.eat(Symbol::Dot) {
                 target.path.push(Access::Field(self.name()?));
             } else if self.eat(Symbol::LeftBracket) {
-                target
-                    .path
-                    .push(Access::Subscript(self.expression_until(&[":"])?));
-                if self.at(Symbol::Colon) {
-                    return Err(Error::unsupported("assignment to a slice of an array"));
-                }
+                target.path.push(self.subscript_or_slice()?);
                 self.expect(Symbol::RightBracket)?;
             } else {
                 self.program.targets.push(target.clone());
                 return Ok(target);
             }
         }
+    }
+
+    fn subscript_or_slice(&mut self) -> Result<Access> {
+        let mut lower = None;
+        if !self.eat(Symbol::Colon) {
+            let first = self.expression_until(&[":"])?;
+            if !self.eat(Symbol::Colon) {
+                return Ok(Access::Subscript(first));
+            }
+            lower = Some(first);
+        }
+        let upper = match self.at(Symbol::RightBracket) {
+            true => None,
+            false => Some(self.expression_until(&[])?),
+        };
+        Ok(Access::Slice([lower, upper]))
     }
 
     // ---- SQL --------------------------------------------------------------------------------

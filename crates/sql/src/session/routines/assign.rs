@@ -10,6 +10,7 @@ use crate::functions::ArgType;
 use crate::functions::forms::assign_member;
 use crate::query::casts::{cast_datum, format_context, format_with_names};
 use crate::query::coerce::{CastContext, can_cast};
+use crate::query::element_assignment::not_sliced;
 use crate::routines::Variables;
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -17,6 +18,11 @@ use syntax::procedural::{Access, Target, VariableId};
 use types::packed::Value;
 use types::packed::hstore::{HSTORE, Hstore};
 use types::{Array, CompositeType, Datum, Error, Result, Row, SqlState, SqlType};
+
+/// The steps of a path up to its first field.
+fn between_brackets(path: &[Access]) -> impl Iterator<Item = &Access> {
+    path.iter().take_while(|it| !matches!(it, Access::Field(_)))
+}
 
 impl Compiled {
     /// Whether a value of this type may simply take the place of the target's. Not so in arrays, which may grow in place.
@@ -66,6 +72,7 @@ impl Machine<'_> {
     }
 
     pub fn record_of(&self, row: Row, from: &CompositeType, to: &CompositeType) -> Result<Datum> {
+        self.require_same_fields(to)?;
         let types = from.field_types().zip(to.field_types());
         let values = row
             .into_iter()
@@ -211,6 +218,9 @@ impl Machine<'_> {
                     from,
                 )?;
             }
+            path if between_brackets(path).any(|it| matches!(it, Access::Slice(_))) => {
+                self.put_slice(whole, of, part, self.convert(value, from, of)?)?
+            }
             path if *of == SqlType::Jsonb && path.len() == part.subscripts.len() => {
                 let mut all = vec![whole.clone(), self.convert(value, from, of)?];
                 for (step, own) in part.subscripts {
@@ -246,10 +256,7 @@ impl Machine<'_> {
                         of.bare_name()
                     ))
                 })?;
-                let count = path
-                    .iter()
-                    .take_while(|it| matches!(it, Access::Subscript(_)))
-                    .count();
+                let count = between_brackets(path).count();
                 let (own, subscripts) = part.subscripts.split_at(count);
                 let own = own.iter().map(|(value, of)| self.position(value, of));
                 let own = own.collect::<Result<SmallVec<[i32; 2]>>>()?;
@@ -277,6 +284,38 @@ impl Machine<'_> {
                 put_element(array, &own, &item, &self.ctx)?;
             }
         }
+        Ok(())
+    }
+
+    /// Beside a slice, a single subscript `n` means `1:n`.
+    fn put_slice(&self, whole: &mut Datum, of: &SqlType, part: Part<'_>, new: Datum) -> Result<()> {
+        let element = of.element_type().ok_or_else(|| not_sliced(of))?;
+        let mut values = part.subscripts.iter();
+        let mut next = || {
+            let (value, of) = values.next().expect("one for each expression of the path");
+            self.position(value, of)
+        };
+        let bounds = part.path.iter().map(|access| match access {
+            Access::Subscript(_) => Ok((Some(1), Some(next()?))),
+            Access::Slice([lower, upper]) => Ok((
+                lower.map(|_| next()).transpose()?,
+                upper.map(|_| next()).transpose()?,
+            )),
+            Access::Field(name) => Err(Error::new(
+                SqlState::DATATYPE_MISMATCH,
+                format!("cannot assign to field \"{name}\" of a slice of an array"),
+            )),
+        });
+        let bounds = bounds.collect::<Result<Vec<_>>>()?;
+        let empty = Array::from_elements(element, Vec::new());
+        let old = match &*whole {
+            Datum::Array(array) => array,
+            _ => &empty,
+        };
+        *whole = Datum::Array(Arc::new(match new {
+            Datum::Array(new) => old.assign_slice(&bounds, &new)?,
+            _ => old.clone(),
+        }));
         Ok(())
     }
 

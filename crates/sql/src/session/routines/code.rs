@@ -290,10 +290,12 @@ impl Lowering<'_> {
 
 /// The expressions between the brackets of a target.
 pub(super) fn subscripts(target: &Target) -> impl Iterator<Item = FragmentId> {
-    target.path.iter().filter_map(|access| match access {
-        Access::Subscript(id) => Some(*id),
-        Access::Field(_) => None,
-    })
+    let of_each = target.path.iter().flat_map(|access| match access {
+        Access::Subscript(id) => [Some(*id), None],
+        Access::Slice(bounds) => *bounds,
+        Access::Field(_) => [None, None],
+    });
+    of_each.flatten()
 }
 
 fn may_end_transaction(steps: &[Step]) -> bool {

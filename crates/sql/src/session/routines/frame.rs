@@ -2,6 +2,7 @@
 
 use super::code::Instruction;
 use super::machine::Machine;
+use super::row_types::Copies;
 use super::statements::Plans;
 use crate::access::{Actor, Privileges};
 use crate::catalog::editions::Edition;
@@ -42,11 +43,12 @@ pub(super) struct Compiled {
     /// Of all variables.
     pub types: Vec<SqlType>,
     /// The variables that were declared with a domain.
-    pub domains: Vec<(usize, DomainRules)>,
+    pub domains: Arc<[(usize, DomainRules)]>,
     /// For each fragment, its plans.
     pub plans: Vec<Plans>,
     signature: String,
-    edition: Edition,
+    /// That of the catalog when it was compiled.
+    pub edition: Edition,
 }
 
 /// A step's line and name.
@@ -61,6 +63,10 @@ pub(super) struct Frame<'s> {
     /// The error whose handler runs, and where it was raised.
     pub caught: Option<(Error, Place)>,
     pub may_commit: bool,
+    /// The edition of the catalog whose row types the variables have.
+    pub types_edition: Edition,
+    /// Where the next copy of the code goes.
+    pub copies: &'s Copies,
 }
 
 /// What the session had before a call.
@@ -125,10 +131,13 @@ impl Frame<'_> {
             {
                 session.kept.shortcuts.add(&callee, &code);
             }
+            let copies = Copies::default();
             let machine = Machine::new(&code, around, &arguments, firing.as_ref(), FIRST_FUEL);
             // What nothing else shares is changed in place.
             drop(arguments);
             let mut frame = Frame {
+                types_edition: code.edition,
+                copies: &copies,
                 session,
                 machine,
                 tables: firing.map_or_else(Vec::new, |it| it.tables),
@@ -167,6 +176,19 @@ impl DerefMut for Frame<'_> {
 }
 
 impl Compiled {
+    pub fn without_plans(&self) -> Compiled {
+        Compiled {
+            callee: Arc::clone(&self.callee),
+            program: Arc::clone(&self.program),
+            instructions: Arc::clone(&self.instructions),
+            types: self.types.clone(),
+            domains: Arc::clone(&self.domains),
+            plans: self.plans.iter().map(|_| Plans::default()).collect(),
+            signature: self.signature.clone(),
+            edition: self.edition,
+        }
+    }
+
     /// A line of an error's context.
     pub fn describe(&self, (line, step): Place) -> String {
         let routine = &self.callee.routine;
@@ -230,7 +252,7 @@ impl Session {
         let compiled = Arc::new(Compiled {
             callee: Arc::clone(callee),
             types,
-            domains,
+            domains: domains.into(),
             plans,
             edition,
             instructions,

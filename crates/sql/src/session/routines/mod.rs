@@ -18,6 +18,7 @@ mod loops;
 mod machine;
 mod members;
 mod results;
+mod row_types;
 mod series;
 mod serving;
 mod shortcuts;

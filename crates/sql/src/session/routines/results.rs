@@ -134,7 +134,13 @@ impl Frame<'_> {
         }
         let mut outcome = self.run_sql(&Sql::Static(query)).await?;
         if callee.returns == SqlType::Void {
-            return outcome.finish().await.map(|_| Some(Datum::Null));
+            // That of a call is handed on.
+            let gives_void = matches!(outcome.planned.row_type.fields(), [(_, SqlType::Void)]);
+            let first = match gives_void {
+                true => outcome.take(1).await?.concat().pop(),
+                false => None,
+            };
+            return outcome.finish().await.map(|_| first.or(Some(Datum::Null)));
         }
         callee.check_result(outcome.planned.prepared.columns.as_deref())?;
         if callee.routine.returns_set {

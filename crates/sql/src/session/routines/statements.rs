@@ -6,7 +6,7 @@ use crate::direct::Scalar;
 use crate::query::routine_calls::without_rows;
 use crate::response::{Response, ResultColumn, RowCursor, RowSet, RowSource};
 use crate::routines::Variables;
-use crate::session::prepared::{Plan, Prepared};
+use crate::session::prepared::{Plan, Prepared, columns_changed, same_columns};
 use crate::session::run::prevents_block;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use parking_lot::Mutex;
@@ -20,6 +20,7 @@ use types::routine::Volatility;
 use types::{CompositeType, Datum, Error, Result, Row, SqlState, SqlType};
 
 /// A statement of a body, planned for the present types of its variables.
+#[derive(Clone)]
 pub(super) struct Planned {
     pub prepared: Arc<Prepared>,
     pub variables: Arc<Variables>,
@@ -285,13 +286,20 @@ impl<'s> Frame<'s> {
         let params = self.enter_statement(planned, params);
         let response = self.session.dispatch(Arc::clone(prepared), &params).await;
         self.leave_statement();
-        let (rows, count) = match response.map_err(|error| self.within(error, &prepared.text))? {
+        let mut planned = Arc::clone(planned);
+        let response = response.map_err(|error| self.within(error, &prepared.text))?;
+        if self.basis.edition != self.types_edition {
+            self.follow_row_types();
+        }
+        let (rows, count) = match response {
             Response::Rows { set, .. } => {
-                if !crate::session::prepared::same_columns(
-                    Some(&set.columns),
-                    prepared.columns.as_deref(),
-                ) {
-                    return Err(crate::session::prepared::columns_changed());
+                // It may have waited for a definition of its table. Its caller has gone by the types from before, so only new columns fit.
+                let known = prepared.columns.as_deref().unwrap_or_default();
+                if !same_columns(set.columns.get(..known.len()), Some(known)) {
+                    return Err(columns_changed());
+                }
+                if set.columns.len() > known.len() {
+                    Arc::make_mut(&mut planned).row_type = row_type(&set.columns);
                 }
                 (Some(RowCursor::new(set)), 0)
             }
@@ -299,7 +307,7 @@ impl<'s> Frame<'s> {
             _ => (None, 0),
         };
         Ok(Outcome {
-            planned: Arc::clone(planned),
+            planned,
             rows,
             count,
         })

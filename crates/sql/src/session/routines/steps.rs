@@ -10,7 +10,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 use syntax::Statement;
 use syntax::procedural::{Action, FragmentId, Into, Sql, Target};
-use types::{Datum, Error, Result, SqlState, SqlType};
+use types::{Datum, Error, Result, SqlState};
 
 /// Fuel between two pauses: some tenths of a millisecond.
 const FUEL_PER_PAUSE: i32 = 1 << 16;
@@ -205,9 +205,10 @@ impl<'s> Frame<'s> {
             .collect::<Result<_>>()?;
         let mut outcome = self.execute(&planned, params).await?;
         if !targets.is_empty() {
-            for (at, value) in outcome.take(1).await?.concat().into_iter().enumerate() {
-                let from: &SqlType = &planned.row_type.fields()[at].1;
-                self.assign(&targets[at], value, from).await?;
+            let values = outcome.take(1).await?.concat();
+            let types = planned.row_type.field_types();
+            for ((target, value), from) in targets.iter().zip(values).zip(types) {
+                self.assign(target, value, from).await?;
             }
         }
         Ok(())
