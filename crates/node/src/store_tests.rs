@@ -413,3 +413,23 @@ async fn a_commit_that_deletes_some_rows_of_a_dropped_table_removes_all_of_them_
     assert_eq!(versions_of(&disk, TABLE), 3);
     assert_eq!(versions_of(&disk, TABLE + 1), 200, "the neighbour's stay");
 }
+
+#[tokio::test]
+async fn a_store_that_has_swept_by_a_later_clock_is_read_after_a_restart() {
+    let disk = SimDisk::new();
+    let (store, c) = open(&disk);
+    set(&c, "a", "1").await.unwrap();
+    let now = c.read_timestamp(ReadScope::All).await.unwrap();
+    store.shutdown().await;
+    drop((store, c));
+    let mut batch = storage::WriteBatch::default();
+    crate::gc::put_swept(
+        types::Timestamp::from_millis(now.millis() + 60_000),
+        &mut batch,
+    );
+    disk.write(batch).unwrap();
+    let (_store, c) = open(&disk);
+    assert_eq!(get(&c, "a").await.as_deref(), Some("1"));
+    set(&c, "a", "2").await.unwrap();
+    assert_eq!(get(&c, "a").await.as_deref(), Some("2"));
+}

@@ -32,7 +32,7 @@ use txn::rpc::RemoteShards;
 use txn::shard_server::ShardServer;
 use txn::{Coordinator, Limits, Shards};
 use types::env::{Env, Transport};
-use types::{Error, Release, Result, StoreId, Timestamp};
+use types::{Error, Release, Result, StoreId};
 
 /// After a quick restart a store waits a second or two for the end of its old support. So long a wait is logged.
 const LONG_WAIT_SECONDS: u64 = 10;
@@ -92,7 +92,9 @@ impl Store {
         let wakes_at = promises.clock_floor();
         let offset = options.max_clock_offset.as_millis();
         let offset_millis = u64::try_from(offset).unwrap_or(u64::MAX);
-        let time = NodeClock::new(Arc::clone(&env.clock), Timestamp::ZERO);
+        // Snapshots below the last sweep are refused, so the clock begins there if the wall clock was set back.
+        let swept = crate::gc::swept(&*engine)?;
+        let time = NodeClock::new(Arc::clone(&env.clock), swept);
         let time = Arc::new(time.with_bounds(offset_millis, options.longest_lease_millis()));
         let begins_at = time.now().max(wakes_at);
         let seconds = begins_at.millis().saturating_sub(time.wall_millis()) / 1000;
@@ -165,7 +167,6 @@ impl Store {
             deposed: Arc::clone(&registry.deposed),
             fence: Arc::clone(&registry.fence),
         });
-        let swept = crate::gc::swept(&*engine)?;
         let shards = Arc::new(LocalShards {
             engine: Arc::clone(&engine),
             store: identity.store,
