@@ -368,7 +368,9 @@ async fn a_conflict_names_its_row_and_the_other_transaction() {
             ))
             .await;
         other
-            .ok(&format!("UPDATE t SET n = n + 1 WHERE {theirs}"))
+            .ok(&format!(
+                "BEGIN ISOLATION LEVEL {level}; UPDATE t SET n = n + 1 WHERE {theirs}; COMMIT"
+            ))
             .await;
         let write = format!("UPDATE t SET n = 7 WHERE id = {own}; COMMIT");
         let error = client.run(&write).await.expect_err("a conflict");
@@ -379,7 +381,7 @@ async fn a_conflict_names_its_row_and_the_other_transaction() {
             .detail
             .clone()
             .expect("a detail");
-        let end = format!(" ms after this one's snapshot has written {named} of table \"t\".");
+        let end = format!(" after this one's snapshot has written {named} of table \"t\".");
         assert!(detail.ends_with(&end), "{detail}");
         client.ok("ROLLBACK").await;
     }

@@ -243,6 +243,7 @@ async fn commit_without_the_lock_of_the_right_part(has_to_wait: bool) {
         staged: Vec::new(),
         not_after: Timestamp::MAX,
         reads_promised: false,
+        isolation: None,
         participants: None,
     };
     let answer = shards.commit(ShardId(1), own, request, Some(lease)).await;

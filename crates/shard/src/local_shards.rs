@@ -617,6 +617,7 @@ impl ShardServer for LocalShards {
                 txn,
                 read_at: request.read_at,
                 read_spans: request.read_spans,
+                isolation: request.isolation,
                 body: request
                     .staged
                     .into_iter()

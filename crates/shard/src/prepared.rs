@@ -37,8 +37,8 @@ use smallvec::SmallVec;
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
-use txn::kv::{Committed, Key, Span, Value, Write, writes_catalog};
-use txn::{Footprint, TxnId};
+use txn::kv::{Committed, Key, Span, Value, Write, counts_against, writes_catalog};
+use txn::{Footprint, Isolation, TxnId};
 use types::{Error, Timestamp, key};
 
 /// Keys of a transaction that are known one by one. Of one with more, the span between its first and last key waits.
@@ -73,6 +73,8 @@ pub struct Open {
     pub uncounted_since_nanos: Option<u64>,
     pub writes_catalog: bool,
     pub catalog_before: Timestamp,
+    /// Only the lease holder that has taken the prepare knows it: it is not in the log.
+    pub isolation: Option<Isolation>,
     pub reply: Option<oneshot::Sender<Result<Committed, Error>>>,
     keys: Keys,
     waiting: Vec<oneshot::Sender<()>>,
@@ -125,6 +127,7 @@ impl Open {
             uncounted_since_nanos: None,
             writes_catalog,
             catalog_before: Timestamp::ZERO,
+            isolation: None,
             reply: None,
             keys: match prepare.writes.len() {
                 0 => Keys::Staged,
@@ -147,6 +150,7 @@ impl Open {
             uncounted_since_nanos: None,
             writes_catalog: false,
             catalog_before: Timestamp::ZERO,
+            isolation: None,
             reply: None,
             keys: Keys::Single(Arc::from([])),
             waiting: Vec::new(),
@@ -308,9 +312,17 @@ impl Prepared {
         self.await_name(other)
     }
 
-    /// Where an open transaction writes into one of the spans, unless it is known to be a part of the snapshot `read_at`.
-    pub fn meeting(&self, spans: &[Span], read_at: Timestamp) -> Option<Key> {
-        let is_later = |open: &Open| open.commit_ts.is_none_or(|at| at > read_at);
+    /// Where an open transaction writes into one of the spans, unless it is known to be a part of the snapshot `read_at`, or
+    /// does not count against a `reader` of that level.
+    pub fn meeting(
+        &self,
+        spans: &[Span],
+        read_at: Timestamp,
+        reader: Option<Isolation>,
+    ) -> Option<Key> {
+        let is_later = |open: &Open| {
+            open.commit_ts.is_none_or(|at| at > read_at) && counts_against(open.isolation, reader)
+        };
         let is_written = |span: &&Span| {
             span.start < span.end
                 && self

@@ -336,6 +336,7 @@ pub struct Request {
     /// As in [`txn::kv::CommitRequest`].
     pub not_after: Timestamp,
     pub reads_promised: bool,
+    pub isolation: Option<txn::Isolation>,
     pub participants: Option<Participants>,
     /// If it was announced.
     pub receipts: Option<Arc<Mutex<Receipts>>>,

@@ -180,6 +180,12 @@ pub enum Isolation {
     Serializable,
 }
 
+/// Whether a commit at the level `writer` fails the validation of a transaction at the level `reader` that has read its keys. As in
+/// PostgreSQL, SERIALIZABLE transactions are put in order only among themselves (decision 96). `None` stands for any level.
+pub fn counts_against(writer: Option<Isolation>, reader: Option<Isolation>) -> bool {
+    reader != Some(Isolation::Serializable) || writer.is_none_or(|it| it == Isolation::Serializable)
+}
+
 /// PostgreSQL's row lock strengths, between two for unique keys: which modes exclude which is
 /// [`LockMode::conflicts_with`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -230,8 +236,10 @@ pub struct CommitRequest {
     /// Snapshot of the reads, for validation under SERIALIZABLE.
     pub read_at: Timestamp,
     /// Spans read, when SERIALIZABLE: refused with 40001 if another transaction has committed a
-    /// write into one of them after `read_at`.
+    /// write into one of them after `read_at`, and [`counts_against`] this one.
     pub read_spans: Vec<Span>,
+    /// `None` while nodes of release 0.1 may run, which neither send nor read it.
+    pub isolation: Option<Isolation>,
     /// Sorted, one entry per key; `None` deletes.
     pub writes: Vec<(Key, Option<Value>)>,
     /// In place of `writes`: what was staged in each shard, in the order of keys. A shard is told of its own only.
@@ -277,6 +285,7 @@ impl CommitRequest {
             txn: self.txn,
             read_at: self.read_at,
             read_spans: self.read_spans.clone(),
+            isolation: self.isolation,
             writes: self.writes.clone(),
             staged: self.staged.clone(),
             not_after: self.not_after,

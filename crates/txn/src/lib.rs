@@ -53,7 +53,7 @@ pub use overlay::Overlay;
 pub use part::{Part, PartOptions, Unpacked};
 pub use remembered::Remembered;
 pub use savepoint::SavepointId;
-pub use sequencer::{Footprint, Sequencer};
+pub use sequencer::{Footprint, Sequencer, Validation};
 pub use snapshots::ActiveSnapshots;
 pub use sorter::Sorter;
 pub use transaction::{

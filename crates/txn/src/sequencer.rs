@@ -30,7 +30,11 @@
 //! that one instant, and the order of commit timestamps is a serial order. Those commits are found in
 //! two places: applied versions newer than `read_at`, and commits in flight, which have lower timestamps
 //! because the own one is not given yet. Both are in the remembered tail, so usually no disk is asked.
+//! It is asked about commits that are forgotten, and about large ones that wrote near what was read.
 //! Checking and giving the timestamp is one step under one lock; there is no gap for a third commit.
+//!
+//! **Among SERIALIZABLE transactions only.** Commits at lower levels do not count against them ([`counts_against`]). Those that
+//! do are remembered for longer, so that a long transaction beside many others need not ask the disk, which knows no levels.
 //!
 //! **A read-only SERIALIZABLE transaction needs no validation.** It runs at the instant `read_at`, at which
 //! the state is that of all commits up to it and of none after.
@@ -39,7 +43,7 @@
 //! It does not see writes that fail later: a commit that is aborted after it has been validated against
 //! can cost another transaction a needless 40001.
 
-use crate::kv::{Key, Span, Value};
+use crate::kv::{Isolation, Key, Span, Value, counts_against};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use types::Timestamp;
@@ -60,8 +64,8 @@ const COMMIT_RANGES: usize = 1024;
 #[derive(Clone, Debug)]
 pub enum Footprint {
     Keys(Arc<[Key]>),
-    /// First and last of some keys that follow each other: a transaction that read between them takes
-    /// it for a conflict, a needless 40001.
+    /// First and last of some keys that follow each other. Until it is applied, a transaction that read
+    /// between them takes it for a conflict, a needless 40001.
     Ranges(Arc<[(Key, Key)]>),
 }
 
@@ -130,9 +134,21 @@ pub fn meeting(spans: &[Span], first: &[u8], last: &[u8]) -> Option<Key> {
     (span.start[..] <= *last).then(|| crate::conflict::somewhere_in(span))
 }
 
+/// What the sequencer knows of the commits since a snapshot.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Validation {
+    /// None writes what was read.
+    Passed,
+    /// The one with this timestamp does, at this key or in its index.
+    Conflict(Timestamp, Key),
+    /// Only the disk can tell of those up to this timestamp, which are all applied.
+    AskDisk(Timestamp),
+}
+
 struct Commit<W> {
     at: Timestamp,
     footprint: Footprint,
+    isolation: Option<Isolation>,
     /// Whoever is to be told; taken when acknowledged or aborted.
     waiter: Option<W>,
     open: bool,
@@ -148,6 +164,32 @@ pub struct Sequencer<W> {
     keys: usize,
     /// Every commit above this is in `commits`.
     remembers_since: Timestamp,
+    older: Older,
+}
+
+/// Commits that have left the tail and count against SERIALIZABLE transactions, within the same bounds.
+struct Older {
+    commits: VecDeque<(Timestamp, Footprint)>,
+    keys: usize,
+    /// Every such commit above this is here or in the tail.
+    since: Timestamp,
+}
+
+impl Older {
+    fn push(&mut self, at: Timestamp, footprint: Footprint) {
+        self.keys += footprint.len();
+        self.commits.push_back((at, footprint));
+        while (self.commits.len() > REMEMBERED_COMMITS || self.keys > REMEMBERED_KEYS)
+            && let Some((at, footprint)) = self.commits.pop_front()
+        {
+            self.keys -= footprint.len();
+            self.since = at.max(self.since);
+        }
+    }
+}
+
+fn is_serial(writer: Option<Isolation>) -> bool {
+    counts_against(writer, Some(Isolation::Serializable))
 }
 
 impl<W> Sequencer<W> {
@@ -159,17 +201,29 @@ impl<W> Sequencer<W> {
             settled: 0,
             keys: 0,
             remembers_since: last,
+            older: Older {
+                commits: VecDeque::new(),
+                keys: 0,
+                since: last,
+            },
         }
     }
 
     /// Opens a commit at `at`, fresh from the lease holder's clock: above all given and observed before.
-    pub fn begin(&mut self, at: Timestamp, footprint: Footprint, waiter: W) {
+    pub fn begin(
+        &mut self,
+        at: Timestamp,
+        footprint: Footprint,
+        isolation: Option<Isolation>,
+        waiter: W,
+    ) {
         debug_assert!(at > self.last);
         self.last = at;
         self.keys += footprint.len();
         self.commits.push_back(Commit {
             at,
             footprint,
+            isolation,
             waiter: Some(waiter),
             open: true,
         });
@@ -184,6 +238,7 @@ impl<W> Sequencer<W> {
     pub fn take_over(&mut self, at: Timestamp) {
         self.observe(at);
         self.remembers_since = at.max(self.remembers_since);
+        self.older.since = at.max(self.older.since);
     }
 
     /// The commit is applied. Returns who can be acknowledged now, in timestamp order.
@@ -219,9 +274,12 @@ impl<W> Sequencer<W> {
 
     /// A commit that was never in flight here is applied: it is remembered for validation. If another commit has its
     /// timestamp, it is remembered just above that.
-    pub fn note(&mut self, at: Timestamp, footprint: Footprint) {
+    pub fn note(&mut self, at: Timestamp, footprint: Footprint, isolation: Option<Isolation>) {
         self.observe(at);
         if at <= self.remembers_since {
+            if is_serial(isolation) {
+                self.older.since = at.max(self.older.since);
+            }
             return;
         }
         let mut at = at;
@@ -235,6 +293,7 @@ impl<W> Sequencer<W> {
         let commit = Commit {
             at,
             footprint,
+            isolation,
             waiter: None,
             open: false,
         };
@@ -253,18 +312,36 @@ impl<W> Sequencer<W> {
         }
     }
 
-    /// Every commit above this is remembered; validation of older snapshots must ask the disk.
-    pub fn remembers_since(&self) -> Timestamp {
-        self.remembers_since
-    }
-
-    /// The first remembered commit above `after`, open or done, that writes into one of `spans`
-    /// (sorted by start, disjoint), and where.
-    pub fn conflict(&self, spans: &[Span], after: Timestamp) -> Option<(Timestamp, Key)> {
-        let newer = self.commits.partition_point(|commit| commit.at <= after);
-        self.commits
-            .range(newer..)
-            .find_map(|commit| Some((commit.at, commit.footprint.meeting(spans)?)))
+    /// Looks for a commit above `after`, open or done, that writes into one of `spans` (sorted by start, disjoint) and counts against
+    /// a `reader` of that level.
+    pub fn validate(
+        &self,
+        spans: &[Span],
+        after: Timestamp,
+        reader: Option<Isolation>,
+    ) -> Validation {
+        let since = match reader {
+            Some(Isolation::Serializable) => self.older.since,
+            _ => self.remembers_since,
+        };
+        let safe = self.safe_timestamp();
+        if since > after {
+            return Validation::AskDisk(safe);
+        }
+        let older = &self.older.commits;
+        let older = older.range(older.partition_point(|(at, _)| *at <= after)..);
+        let tail = (self.commits).range(self.commits.partition_point(|it| it.at <= after)..);
+        let tail = tail.filter(|it| counts_against(it.isolation, reader));
+        let all = (older.map(|it| (it.0, &it.1))).chain(tail.map(|it| (it.at, &it.footprint)));
+        let mut found = Validation::Passed;
+        for (at, footprint) in all {
+            match (footprint.meeting(spans), footprint) {
+                (None, _) => {}
+                (Some(_), Footprint::Ranges(_)) if at <= safe => found = Validation::AskDisk(safe),
+                (Some(key), _) => return Validation::Conflict(at, key),
+            }
+        }
+        found
     }
 
     pub fn in_flight(&self) -> usize {
@@ -307,6 +384,9 @@ impl<W> Sequencer<W> {
             self.settled -= 1;
             self.keys -= commit.footprint.len();
             self.remembers_since = commit.at.max(self.remembers_since);
+            if is_serial(commit.isolation) {
+                self.older.push(commit.at, commit.footprint);
+            }
         }
     }
 }
@@ -322,7 +402,11 @@ mod tests {
     use super::*;
 
     fn conflict<W>(s: &Sequencer<W>, spans: &[Span], after: Timestamp) -> Option<Timestamp> {
-        s.conflict(spans, after).map(|(at, _)| at)
+        match s.validate(spans, after, None) {
+            Validation::Passed => None,
+            Validation::Conflict(at, _) => Some(at),
+            Validation::AskDisk(_) => panic!("the commits are remembered by their keys"),
+        }
     }
     use proptest::prelude::*;
 
@@ -337,7 +421,7 @@ mod tests {
     /// The next timestamp of a clock that shows these milliseconds.
     fn begin<W>(s: &mut Sequencer<W>, millis: u64, footprint: Footprint, waiter: W) -> Timestamp {
         let at = Timestamp::from_millis(millis).max(s.last.next());
-        s.begin(at, footprint, waiter);
+        s.begin(at, footprint, None, waiter);
         at
     }
 
@@ -427,14 +511,62 @@ mod tests {
     }
 
     #[test]
+    fn the_disk_decides_between_the_keys_of_a_range_once_it_is_applied() {
+        let mut s = Sequencer::new(Timestamp::ZERO);
+        let large = begin(&mut s, 1, Footprint::Ranges([(key(1), key(9))].into()), ());
+        let read = [span(4, 5)];
+        assert_eq!(conflict(&s, &read, Timestamp::ZERO), Some(large));
+        s.complete(large);
+        assert_eq!(
+            s.validate(&read, Timestamp::ZERO, None),
+            Validation::AskDisk(large)
+        );
+        assert_eq!(conflict(&s, &read, large), None);
+        let exact = begin(&mut s, 2, one(4), ());
+        assert_eq!(conflict(&s, &read, Timestamp::ZERO), Some(exact));
+    }
+
+    #[test]
+    fn lower_levels_do_not_count_against_serializable_however_many_they_are() {
+        let (serializable, lower) = (
+            Some(Isolation::Serializable),
+            Some(Isolation::ReadCommitted),
+        );
+        let mut s = Sequencer::<()>::new(Timestamp::ZERO);
+        let commit = |s: &mut Sequencer<()>, key, isolation| {
+            let at = s.last.next();
+            s.begin(at, one(key), isolation, ());
+            s.complete(at);
+            at
+        };
+        let first = commit(&mut s, 1, serializable);
+        for _ in 0..2 * REMEMBERED_COMMITS {
+            commit(&mut s, 2, lower);
+        }
+        let read = |s: &Sequencer<()>, key, reader| {
+            s.validate(&[span(key, key + 1)], Timestamp::ZERO, reader)
+        };
+        assert_eq!(read(&s, 2, serializable), Validation::Passed);
+        assert_eq!(
+            read(&s, 1, serializable),
+            Validation::Conflict(first, key(1))
+        );
+        assert_eq!(read(&s, 2, lower), Validation::AskDisk(s.last));
+        for _ in 0..2 * REMEMBERED_COMMITS {
+            commit(&mut s, 3, serializable);
+        }
+        assert_eq!(read(&s, 1, serializable), Validation::AskDisk(s.last));
+    }
+
+    #[test]
     fn what_was_never_in_flight_is_remembered_in_its_place() {
         let mut s = Sequencer::new(Timestamp::ZERO);
         let a = begin(&mut s, 1, one(1), 'a');
         let b = begin(&mut s, 9, one(2), 'b');
         // Between the two, at the same timestamp as one of them, and above both.
-        s.note(Timestamp::from_millis(5), one(3));
-        s.note(b, one(4));
-        s.note(Timestamp::from_millis(12), one(5));
+        s.note(Timestamp::from_millis(5), one(3), None);
+        s.note(b, one(4), None);
+        s.note(Timestamp::from_millis(12), one(5), None);
         assert_eq!(s.safe_timestamp(), a.prev());
         assert_eq!(
             conflict(&s, &[span(3, 4)], a),
@@ -445,7 +577,7 @@ mod tests {
         assert_eq!(s.complete(b), []);
         assert_eq!(s.complete(a), [(a, 'a'), (b, 'b')]);
         assert_eq!(s.safe_timestamp(), Timestamp::from_millis(12));
-        s.note(Timestamp::from_millis(3), one(6));
+        s.note(Timestamp::from_millis(3), one(6), None);
         assert_eq!(s.safe_timestamp(), Timestamp::from_millis(12));
     }
 
@@ -458,10 +590,10 @@ mod tests {
             s.complete(at);
         }
         // Nothing open, or behind something open, is forgotten.
-        assert_eq!(s.remembers_since(), Timestamp::ZERO);
+        assert_eq!(s.remembers_since, Timestamp::ZERO);
         assert_eq!(conflict(&s, &[span(1, 2)], Timestamp::ZERO), Some(first));
         s.complete(first);
-        assert!(s.remembers_since() > first);
+        assert!(s.remembers_since > first);
         assert!(s.commits.len() <= REMEMBERED_COMMITS);
     }
 
@@ -469,10 +601,10 @@ mod tests {
     fn forgets_the_oldest_also_where_all_commits_are_over_several_shards() {
         let mut s = Sequencer::<()>::new(Timestamp::ZERO);
         for millis in 1..=REMEMBERED_COMMITS as u64 + 5 {
-            s.note(Timestamp::from_millis(millis), one(1));
+            s.note(Timestamp::from_millis(millis), one(1), None);
         }
         assert_eq!(s.commits.len(), REMEMBERED_COMMITS);
-        assert_eq!(s.remembers_since(), Timestamp::from_millis(5));
+        assert_eq!(s.remembers_since, Timestamp::from_millis(5));
     }
 
     proptest! {

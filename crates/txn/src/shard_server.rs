@@ -6,8 +6,8 @@
 
 use crate::history::{HistoryPage, HistoryRequest};
 use crate::kv::{
-    Changes, CommitRequest, Committed, Key, LockMode, Opened, RowCursor, ScanPage, ScanRequest,
-    Span, TxnId, Value, Version, Visitor, WaitPolicy,
+    Changes, CommitRequest, Committed, Isolation, Key, LockMode, Opened, RowCursor, ScanPage,
+    ScanRequest, Span, TxnId, Value, Version, Visitor, WaitPolicy,
 };
 use crate::lock_table::{Queue, Waiting};
 use crate::near::{Announcement, Closing, FollowRequest, NearRequest};
@@ -105,6 +105,7 @@ pub struct ConfirmRequest {
     /// As in [`CommitRequest`].
     pub read_at: Timestamp,
     pub read_spans: Vec<Span>,
+    pub isolation: Option<Isolation>,
 }
 
 /// Transactions are to hold under their own names what a pool holds for them: see [`ShardServer::inherit`].

@@ -549,6 +549,7 @@ impl Transaction {
                 .or(self.snapshot)
                 .unwrap_or(Timestamp::ZERO),
             read_spans: std::mem::take(&mut self.reads).into_spans(),
+            isolation: Some(self.isolation),
             writes: Vec::new(),
             staged: self.staged.clone(),
             not_after: Timestamp::MAX,

@@ -17,7 +17,7 @@ use types::{MaybeReady, Result, Timestamp};
 
 enum Promise {
     Until(Timestamp),
-    /// Commits up to this timestamp are not remembered.
+    /// Commits up to this timestamp are not remembered, or not by their keys.
     AskDisk(Timestamp),
 }
 

@@ -9,10 +9,10 @@ use crate::prepared::Open;
 use crate::store_loop::Proposal;
 use futures::channel::oneshot;
 use std::sync::atomic::Ordering;
-use txn::Footprint;
 use txn::conflict::Other;
 use txn::kv::Committed;
 use txn::shard_server::{Failure, LeaseId, Refusal};
+use txn::{Footprint, Validation};
 use types::{Error, StoreId, Timestamp};
 
 impl Replica {
@@ -76,17 +76,18 @@ impl Replica {
             self.shared.store_loop.propose(proposal);
         };
         if !request.read_spans.is_empty() {
-            if let Some(key) = state.prepared.meeting(&request.read_spans, request.read_at) {
+            let (spans, isolation) = (&request.read_spans, request.isolation);
+            if let Some(key) = state.prepared.meeting(spans, request.read_at, isolation) {
                 self.shared.metrics.validation_failures.increment(1);
                 return Err(Other::Prepared.error(&key).into());
             }
-            if state.sequencer.remembers_since() > checked.reads {
-                return Ok(Submit::AskDisk(state.sequencer.safe_timestamp(), request));
-            }
-            let conflict = state.sequencer.conflict(&request.read_spans, checked.reads);
-            if let Some((at, key)) = conflict {
-                self.shared.metrics.validation_failures.increment(1);
-                return Err(Other::committed(at, request.read_at).error(&key).into());
+            match state.sequencer.validate(spans, checked.reads, isolation) {
+                Validation::Passed => {}
+                Validation::AskDisk(upto) => return Ok(Submit::AskDisk(upto, request)),
+                Validation::Conflict(at, key) => {
+                    self.shared.metrics.validation_failures.increment(1);
+                    return Err(Other::committed(at, request.read_at).error(&key).into());
+                }
             }
         }
         if let Some(key) = self.shared.promises.forbid(&request, &self.shared.time) {
@@ -120,6 +121,8 @@ impl Replica {
                 catalog_before = at.prev();
             }
         }
+        // A definition may move rows to other keys, where their later writers would not be met.
+        let isolation = request.isolation.filter(|_| !writes_catalog);
         if let Some(participants) = request.participants.take() {
             let name = CommitName(request.txn.0);
             let prepare = Prepare {
@@ -137,6 +140,7 @@ impl Replica {
             };
             let mut open = Open::new(&prepare, ends.unwrap_or_default(), false, now_nanos);
             open.catalog_before = catalog_before;
+            open.isolation = isolation;
             open.reply = Some(reply);
             let is_first = (prepare.shards.first()).is_some_and(|(key, _)| self.holds_key(key));
             open.uncounted_since_nanos = is_first.then_some(now_nanos);
@@ -154,7 +158,7 @@ impl Replica {
             return Err(Error::internal("a staged commit names no participants").into());
         };
         self.newest.store(at.0, Ordering::Relaxed);
-        state.sequencer.begin(at, footprint, committer);
+        state.sequencer.begin(at, footprint, isolation, committer);
         // Before the commit can be visible: a reader that sees it must find it here.
         state
             .table_changes

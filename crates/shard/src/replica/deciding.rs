@@ -14,6 +14,7 @@ use crate::store_loop::Proposal;
 use futures::channel::oneshot;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use txn::Validation;
 use txn::conflict::Other;
 use txn::kv::{Committed, TxnId, Write};
 use txn::shard_server::{ConfirmRequest, Failure, Fate, LeaseId, SentCommit};
@@ -224,7 +225,7 @@ impl Replica {
             return;
         };
         if let Some(at) = outcome.commit_ts {
-            self.note_commit(&mut state, open.footprint(), at);
+            self.note_commit(&mut state, open.footprint(), open.isolation, at);
             // Else that was done when it became readable.
             if !open.can_be_followed() {
                 self.reach(&mut state, open.at, at, open.writes_catalog);
@@ -236,11 +237,17 @@ impl Replica {
     }
 
     /// What is prepared commits at `at`.
-    fn note_commit(&self, state: &mut State, footprint: txn::Footprint, at: Timestamp) {
+    fn note_commit(
+        &self,
+        state: &mut State,
+        footprint: txn::Footprint,
+        isolation: Option<txn::Isolation>,
+        at: Timestamp,
+    ) {
         self.newest.fetch_max(at.0, Ordering::Relaxed);
         if state.lease.is_some() {
             state.written.note_footprint(&footprint, at);
-            state.sequencer.note(at, footprint);
+            state.sequencer.note(at, footprint, isolation);
             // It may be noted a tick later, behind another commit at the same timestamp.
             self.shared.time.observe(state.sequencer.last());
             self.publish(state);
@@ -344,11 +351,11 @@ impl Replica {
             }
             open.commit_ts = commit_ts;
             is_readable = open.is_readable();
-            let (given, writes_catalog) = (open.at, open.writes_catalog);
+            let (given, writes_catalog, isolation) = (open.at, open.writes_catalog, open.isolation);
             if let Some((parts, at)) = state.prepared.staged.get(&name).zip(commit_ts) {
                 // Its versions appear from now on.
                 let footprint = parts.footprint();
-                self.note_commit(state, footprint, at);
+                self.note_commit(state, footprint, isolation, at);
                 self.reach(state, given, at, writes_catalog);
             } else if let Some(at) = commit_ts.filter(|_| !writes_catalog) {
                 // Where another store ends the transaction, this shard has not been told to advance.
@@ -541,16 +548,20 @@ impl Replica {
         }
         let (txn, spans) = (request.txn, &request.read_spans);
         if !spans.is_empty() {
-            if let Some(key) = state.prepared.meeting(spans, request.read_at) {
+            if let Some(key) = state
+                .prepared
+                .meeting(spans, request.read_at, request.isolation)
+            {
                 self.shared.metrics.validation_failures.increment(1);
                 return Err(Other::Prepared.error(&key).into());
             }
-            if state.sequencer.remembers_since() > checked {
-                return Ok(Some(state.sequencer.safe_timestamp()));
-            }
-            if let Some((at, key)) = state.sequencer.conflict(spans, checked) {
-                self.shared.metrics.validation_failures.increment(1);
-                return Err(Other::committed(at, request.read_at).error(&key).into());
+            match state.sequencer.validate(spans, checked, request.isolation) {
+                Validation::Passed => {}
+                Validation::AskDisk(upto) => return Ok(Some(upto)),
+                Validation::Conflict(at, key) => {
+                    self.shared.metrics.validation_failures.increment(1);
+                    return Err(Other::committed(at, request.read_at).error(&key).into());
+                }
             }
             let now = self.shared.time.peek();
             self.shared.promises.add(txn, until, spans.to_vec(), now);

@@ -78,6 +78,7 @@ pub(super) fn commit_key(replica: &Replica, key: &[u8], at: u64) -> Result<Submi
         body: Body::Whole(vec![(Key::copy_from_slice(key), None)]),
         not_after: Timestamp::MAX,
         reads_promised: false,
+        isolation: None,
         receipts: None,
         participants: None,
     };

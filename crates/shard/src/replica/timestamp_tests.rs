@@ -24,6 +24,7 @@ fn prepared_at(replica: &Replica, now: u64) -> Timestamp {
         body: Body::Whole(vec![(key.clone(), None)]),
         not_after: Timestamp::MAX,
         reads_promised: false,
+        isolation: None,
         receipts: None,
         participants: Some(Participants {
             spans: [(key.clone(), key)].into(),
@@ -107,7 +108,7 @@ fn a_commit_within_a_snapshot_is_no_conflict_while_it_is_being_applied() {
             .state
             .lock()
             .prepared
-            .meeting(&[rows()], read_at)
+            .meeting(&[rows()], read_at, None)
             .is_some()
     };
     assert!(conflicts(at));

@@ -80,8 +80,11 @@ pub(super) type Elsewhere = SmallVec<[(Touch, LeaseId); 2]>;
 impl Shared {
     pub(super) fn commit(
         self: &Arc<Self>,
-        request: CommitRequest,
+        mut request: CommitRequest,
     ) -> MaybeReady<Result<Committed>> {
+        if self.may_meet_0_1.load(Ordering::Relaxed) {
+            request.isolation = None;
+        }
         let txn = request.txn;
         let is_in_pool = self.pools.begin_commit(txn);
         let touches = self.touched.of(txn);
@@ -298,7 +301,7 @@ impl Shared {
                 asked = found;
             }
             let reads_promised = !reads.is_empty();
-            let promised = self.promise_reads(txn, request.read_at, reads);
+            let promised = self.promise_reads(txn, request.read_at, request.isolation, reads);
             let (promised, confirmed) = futures::join!(promised, self.confirm(txn, &elsewhere));
             let not_after = promised?.min(confirmed?);
             let mut request = request.copy();

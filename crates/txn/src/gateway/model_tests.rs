@@ -187,6 +187,7 @@ impl Both {
                 .collect(),
             not_after: Timestamp::MAX,
             reads_promised: false,
+            isolation: None,
             participants: None,
             staged: Vec::new(),
         };

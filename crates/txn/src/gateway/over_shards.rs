@@ -41,7 +41,9 @@ use super::commit::{final_error, locks_lost, unknown_outcome};
 use super::locks::touch_of;
 use super::search::Search;
 use super::touched::Touches;
-use crate::kv::{CommitRequest, Committed, Key, Participants, Span, Staged, TxnId, Value};
+use crate::kv::{
+    CommitRequest, Committed, Isolation, Key, Participants, Span, Staged, TxnId, Value,
+};
 use crate::read_set::successor;
 use crate::shard_server::{Answer, ConfirmRequest, Failure, Fate, LeaseId, Refusal, ShardServer};
 use futures::future::{Either, join_all, select};
@@ -90,7 +92,7 @@ impl Shared {
             shares(&router, request.writes, request.staged, touches)?
         };
         let reads_promised = !request.read_spans.is_empty();
-        let reads = self.promise_reads(txn, request.read_at, request.read_spans);
+        let reads = self.promise_reads(txn, request.read_at, request.isolation, request.read_spans);
         let locks = self.confirm(txn, &elsewhere);
         let (reads, locks) = futures::join!(reads, locks);
         let not_after = reads?.min(locks?);
@@ -107,6 +109,7 @@ impl Shared {
                 txn,
                 read_at: request.read_at,
                 read_spans: Vec::new(),
+                isolation: request.isolation,
                 writes: share.writes,
                 staged: share.staged,
                 not_after,
@@ -278,6 +281,7 @@ impl Shared {
         self: &Arc<Self>,
         txn: TxnId,
         read_at: Timestamp,
+        isolation: Option<Isolation>,
         spans: Vec<Span>,
     ) -> Result<Timestamp> {
         let mut until = Timestamp::MAX;
@@ -311,6 +315,7 @@ impl Shared {
                     locked_under: None,
                     read_at,
                     read_spans,
+                    isolation,
                 };
                 self.promise(first, request)
             });

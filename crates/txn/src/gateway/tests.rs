@@ -44,6 +44,7 @@ fn write(txn: TxnId, keys: &[&str]) -> CommitRequest {
         writes: keys.iter().map(|k| (key(k), Some(key("new")))).collect(),
         not_after: Timestamp::MAX,
         reads_promised: false,
+        isolation: None,
         participants: None,
         staged: Vec::new(),
     }

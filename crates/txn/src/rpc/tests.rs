@@ -77,6 +77,7 @@ fn write(txn: TxnId, key: &[u8]) -> CommitRequest {
         writes: vec![(Key::copy_from_slice(key), Some(Bytes::from_static(b"v")))],
         not_after: Timestamp::MAX,
         reads_promised: false,
+        isolation: None,
         participants: None,
         staged: Vec::new(),
     }

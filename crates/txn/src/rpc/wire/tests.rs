@@ -83,6 +83,13 @@ fn writes() -> impl Strategy<Value = Vec<(Bytes, Option<Bytes>)>> {
     vec((bytes(), option::of(bytes())), 0..4)
 }
 
+fn isolation() -> impl Strategy<Value = Option<crate::Isolation>> {
+    use crate::Isolation::*;
+    option::of(proptest::sample::select(
+        &[ReadCommitted, RepeatableRead, Serializable][..],
+    ))
+}
+
 prop_compose! {
     fn commit()(
         txn in txn(),
@@ -91,10 +98,11 @@ prop_compose! {
         writes in writes(),
         not_after in timestamp(),
         reads_promised in any::<bool>(),
+        isolation in isolation(),
         participants in option::of((vec((bytes(), bytes()), 0..3), timestamp())),
     ) -> CommitRequest {
         let participants = participants.map(|(spans, begun)| Participants { spans: spans.into(), begun });
-        CommitRequest { txn, read_at, read_spans, writes, staged: Vec::new(), not_after, reads_promised, participants }
+        CommitRequest { txn, read_at, read_spans, isolation, writes, staged: Vec::new(), not_after, reads_promised, participants }
     }
 }
 
@@ -190,6 +198,8 @@ fn request() -> impl Strategy<Value = Request> {
                         locked_under,
                         read_at,
                         read_spans,
+                        // With one, a frame that lacks its last byte is well-formed too.
+                        isolation: None,
                     },
                 }
             ),

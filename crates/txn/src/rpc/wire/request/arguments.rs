@@ -1,7 +1,7 @@
 //! The larger fields of requests as bytes.
 
 use super::Patience;
-use crate::kv::{CommitRequest, Key, Participants, ScanRequest, Value};
+use crate::kv::{CommitRequest, Isolation, Key, Participants, ScanRequest, Value};
 use crate::rpc::wire::fields::*;
 use crate::shard_server::OpenRequest;
 use sharding::ShardId;
@@ -63,12 +63,37 @@ pub(super) fn scan(reader: &mut Reader) -> Option<ScanRequest> {
     })
 }
 
+/// By their codes. With the first, a frame is one that release 0.1 reads.
+const ISOLATIONS: [Option<Isolation>; 4] = [
+    None,
+    Some(Isolation::ReadCommitted),
+    Some(Isolation::RepeatableRead),
+    Some(Isolation::Serializable),
+];
+
+fn isolation_code(isolation: Option<Isolation>) -> u8 {
+    let place = ISOLATIONS.iter().position(|it| *it == isolation);
+    place.expect("all levels are listed") as u8
+}
+
+/// The last byte of its frame, which is left out for `None`.
+pub(super) fn put_last_isolation(out: &mut Vec<u8>, isolation: Option<Isolation>) {
+    out.extend(isolation.is_some().then(|| isolation_code(isolation)));
+}
+
+pub(super) fn last_isolation(reader: &mut Reader) -> Option<Option<Isolation>> {
+    match reader.u8() {
+        None => Some(None),
+        Some(code) => (*ISOLATIONS.get(usize::from(code))?).map(Some),
+    }
+}
+
 pub(super) fn put_commit(out: &mut Vec<u8>, request: &CommitRequest) {
     put_txn(out, request.txn);
     put_timestamp(out, request.read_at);
     put_spans(out, &request.read_spans);
     put_timestamp(out, request.not_after);
-    out.push(u8::from(request.reads_promised));
+    out.push(isolation_code(request.isolation) << 1 | u8::from(request.reads_promised));
     put_option(out, request.participants.as_ref(), |out, all| {
         put_varint(out, all.spans.len() as u64);
         for span in &*all.spans {
@@ -92,12 +117,16 @@ fn put_value(out: &mut Vec<u8>, value: &[u8]) {
 }
 
 pub(super) fn commit(reader: &mut Reader) -> Option<CommitRequest> {
+    let (txn, read_at) = (txn(reader)?, timestamp(reader)?);
+    let (read_spans, not_after) = (list(reader, 2, span)?, timestamp(reader)?);
+    let flags = reader.u8()?;
     Some(CommitRequest {
-        txn: txn(reader)?,
-        read_at: timestamp(reader)?,
-        read_spans: list(reader, 2, span)?,
-        not_after: timestamp(reader)?,
-        reads_promised: flag(reader)?,
+        txn,
+        read_at,
+        read_spans,
+        isolation: *ISOLATIONS.get(usize::from(flags >> 1))?,
+        not_after,
+        reads_promised: flags & 1 == 1,
         participants: option(reader, |reader| {
             Some(Participants {
                 spans: list(reader, 2, ends)?.into(),

@@ -1,7 +1,8 @@
 //! A [`Request`] as bytes.
 
 use super::arguments::{
-    commit, named, open, patience, put_commit, put_named, put_open, put_patience, put_scan, scan,
+    commit, last_isolation, named, open, patience, put_commit, put_last_isolation, put_named,
+    put_open, put_patience, put_scan, scan,
 };
 use super::{
     ADVANCE, ANNOUNCE, CHANGES, COMMIT, COMMIT_STAGED, CONFIRM, DECIDE, FOLLOW, GET, HISTORY, HOLD,
@@ -173,6 +174,7 @@ fn put_request(out: &mut Vec<u8>, request: &Request) {
             put_option(out, request.locked_under, put_lease);
             put_timestamp(out, request.read_at);
             put_spans(out, &request.read_spans);
+            put_last_isolation(out, request.isolation);
         }
         Request::Inherit {
             call,
@@ -354,6 +356,7 @@ fn read_request(reader: &mut Reader, kind: u8) -> Option<Request> {
                 locked_under: option(reader, lease)?,
                 read_at: timestamp(reader)?,
                 read_spans: list(reader, 2, span)?,
+                isolation: last_isolation(reader)?,
             },
         },
         INHERIT => Request::Inherit {
