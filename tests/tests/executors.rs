@@ -57,8 +57,14 @@ const QUERIES: &[&str] = &[
     "SELECT x.a, x.b FROM @ x WHERE [(x.a, x.b) NOT|NOT (x.b, x.a)] IN (SELECT y.a, y.b FROM @ y WHERE ?y)",
 ];
 
-/// Aggregates and limits that the row executor has its own ways for.
+/// Aggregates, frames, sets and limits that the row executor has its own ways for.
 const REWRITTEN: &[&str] = &[
+    "SELECT x.a, [count(*)|sum(x.a)::int|sum(x.b::numeric(9, 1))::int|max(x.a) FILTER (WHERE ?x)|last_value(x.b)|regr_avgx(x.a, x.b)::int] \
+     OVER ([|PARTITION BY x.a] ORDER BY x.b [|DESC] [|NULLS FIRST] [RANGE|GROUPS] BETWEEN [# PRECEDING|CURRENT ROW|UNBOUNDED PRECEDING] \
+     AND [# FOLLOWING|CURRENT ROW] [||EXCLUDE CURRENT ROW|EXCLUDE GROUP|EXCLUDE TIES]) b FROM @ x",
+    "SELECT x.a, y.[b|n::int] b FROM @ x [|LEFT] JOIN LATERAL generate_series(x.b, #) WITH ORDINALITY y (b, n) ON [true|y.n > #]",
+    "SELECT x.a, (SELECT count([*|y.a|z.b])::int FROM (SELECT * FROM @ y WHERE y.a [=|>] x.a) y FULL JOIN (SELECT * FROM @ z WHERE [?z|z.b = x.b]) z \
+     ON y.b = z.a [|AND y.a IN (SELECT a FROM keyed)]) b FROM @ x",
     "SELECT x.a, x.b FROM (SELECT a, b FROM @ y [|WHERE ?y] UNION ALL SELECT [a, b|b, a|a, a|#, b] FROM @ z) x [|WHERE ?x] \
      ORDER BY [1, 2|1 DESC, 2|2 NULLS FIRST, 1 DESC] LIMIT # [|OFFSET #]",
     "SELECT x.a, y.b FROM @ x LEFT JOIN LATERAL (SELECT b FROM (SELECT a, b FROM pairs UNION ALL SELECT b, a FROM keyed) z \
@@ -109,7 +115,7 @@ const VOLATILE: &[&str] = &[
 
 /// Steps that only DataFusion has, over subplans that the row executor runs.
 const OVER_SUBPLANS: &[&str] = &[
-    "SELECT x.a, count(y.b) OVER (ORDER BY x.a GROUPS 1 PRECEDING) b FROM @ x [|LEFT] JOIN @ y ON x.a = y.[a|b] WHERE ?x",
+    "SELECT x.a, length(json_object_agg(DISTINCT 1, y.b)::text) b FROM @ x [|LEFT] JOIN @ y ON x.a = y.[a|b] WHERE ?x GROUP BY 1",
     "SELECT x.a, y.b FROM (SELECT * FROM @ x WHERE ?x) x FULL JOIN (SELECT * FROM @ y WHERE ?y) y ON x.a = y.a AND random() < 1",
     "SELECT twice(x.a) a, y.b FROM @ x JOIN @ y ON x.b = y.a WHERE ?x AND twice(y.b) + length(pg_sleep(0)::text) [>|<] # AND ?y",
     "SELECT x.a, twice(x.b) + length(pg_sleep(0)::text) b FROM @ x WHERE ?x AND EXISTS (SELECT 1 FROM @ y WHERE y.a = x.b) ORDER BY 1, 2 LIMIT # + 1",

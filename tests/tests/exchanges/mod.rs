@@ -92,6 +92,27 @@ impl Pair {
 }
 
 #[tokio::test]
+async fn routines_that_cannot_see_the_rows_do_not_part_them() {
+    let mut pair = Pair::new(
+        "CREATE FUNCTION twice(n int) RETURNS int LANGUAGE plpgsql IMMUTABLE AS 'BEGIN RETURN 2 * n; END';
+         CREATE FUNCTION token() RETURNS text LANGUAGE plpgsql AS
+           'DECLARE id uuid := gen_random_uuid(); BEGIN RETURN twice(length(id::text)); END';
+         CREATE TABLE t (id int PRIMARY KEY, v text DEFAULT token());
+         CREATE FUNCTION counted() RETURNS bigint LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT count(*) FROM t); END';
+         CREATE FUNCTION place() RETURNS bigint LANGUAGE plpgsql AS 'BEGIN RETURN counted() + 1; END'",
+    )
+    .await;
+    let statements = [
+        "INSERT INTO t SELECT twice(g), '' FROM n",
+        "INSERT INTO t SELECT g, token() FROM n",
+        "INSERT INTO t SELECT g FROM n",
+    ];
+    pair.take_few(&statements, &["t"]).await;
+    let seeing = pair.compare("INSERT INTO t SELECT place() FROM n", &["t"]);
+    assert!(seeing.await.is_ok());
+}
+
+#[tokio::test]
 async fn rows_and_unique_keys_are_locked_together() {
     let table = "CREATE TABLE t (id int PRIMARY KEY, k int, v int, UNIQUE (k, id))";
     let partitioned = format!(

@@ -57,8 +57,8 @@ pub struct Insert {
     /// See [`Insert::serial_column`].
     serial: Option<usize>,
     conflict: Option<Conflict>,
-    /// Others than triggers.
-    calls_routines: bool,
+    /// It has several rows, and no routine in its expressions can tell whether the earlier ones are written.
+    may_gather: bool,
 }
 
 impl Insert {

@@ -66,6 +66,17 @@ use types::{Datum, Result, SqlType};
 
 pub use types::routine::Volatility;
 
+/// Volatile functions that do nothing but give a value.
+pub const WITHOUT_EFFECTS: [&str; 7] = [
+    "clock_timestamp",
+    "gen_random_uuid",
+    "random",
+    "random_normal",
+    "uuid_generate_v4",
+    "uuidv4",
+    "uuidv7",
+];
+
 /// A parameter's type in a signature; PostgreSQL's polymorphic pseudo-types are the `Any*` ones.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ArgType {

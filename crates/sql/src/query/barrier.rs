@@ -77,7 +77,8 @@ impl OptimizerRule for PassHarmless {
             let is_changed = kept != plan;
             return Ok(Transformed::new_transformed(kept, is_changed));
         }
-        super::copied_terms::push_down(plan, config)?.transform_data(Self::pass)
+        let pushed = super::copied_terms::push_down(plan, config)?;
+        (pushed.transform_data(super::passed_terms::pass))?.transform_data(Self::pass)
     }
 }
 

@@ -52,6 +52,9 @@ const FARTHEST_DAYS: i32 = 73_000_000;
 /// What the rows of a subquery are called where their keys are made.
 const ROWS: &str = "keyed rows";
 
+/// How the aggregate begins that shows the value of a group by key.
+const FIRST: &str = "first#";
+
 /// The rule.
 #[derive(Debug)]
 pub(crate) struct SqlEquality;
@@ -195,7 +198,7 @@ fn grouped(aggregate: Aggregate) -> Result<LogicalPlan> {
         let at = aggregates.len();
         let value = compared(group.clone(), &schema)?.data;
         let first = first_value_udaf().call(vec![value]);
-        aggregates.push(first.alias(format!("first#{at}")));
+        aggregates.push(first.alias(format!("{FIRST}{at}")));
         if has_sets {
             let absent = grouping_udaf().call(vec![group_key(group.clone(), &schema)?]);
             aggregates.push(absent.alias(format!("grouping#{at}")));
@@ -240,6 +243,19 @@ fn grouped(aggregate: Aggregate) -> Result<LogicalPlan> {
     Ok(LogicalPlan::Projection(Projection::try_new(
         outputs, input,
     )?))
+}
+
+/// The value, if this is the aggregate by which [`grouped`] shows one that is grouped by its key.
+pub(super) fn first_of_group(aggregate: &Expr) -> Option<&Expr> {
+    match aggregate {
+        Expr::Alias(alias) if alias.name.starts_with(FIRST) => match &*alias.expr {
+            Expr::AggregateFunction(call) if *call.func == *first_value_udaf() => {
+                call.params.args.first()
+            }
+            _ => None,
+        },
+        _ => None,
+    }
 }
 
 /// A GROUP BY item over keys.

@@ -43,6 +43,35 @@ pub(super) fn excluding(expr: Expr, exclusion: FrameExclusion) -> Result<Expr> {
     changed.map(|it| it.data).map_err(from_datafusion)
 }
 
+/// The parts of a call as they were before [`excluding`].
+pub(crate) struct Written<'c> {
+    /// `None`: it looks at no frame.
+    pub function: Option<Function>,
+    pub arguments: &'c [Expr],
+    pub filter: Option<&'c Expr>,
+    pub exclusion: Option<FrameExclusion>,
+}
+
+pub(crate) fn written(call: &WindowFunction) -> Written<'_> {
+    if let WindowFunctionDefinition::WindowUDF(udf) = &call.fun
+        && let Some(own @ Excluding { frame: None, .. }) = udf.inner().downcast_ref()
+        && let Some((filter, arguments)) = call.params.args.split_last()
+    {
+        return Written {
+            function: Some(own.function.clone()),
+            arguments,
+            filter: Some(filter),
+            exclusion: own.exclusion,
+        };
+    }
+    Written {
+        function: Function::of(call),
+        arguments: &call.params.args,
+        filter: call.params.filter.as_deref(),
+        exclusion: None,
+    }
+}
+
 /// Whether the aggregate cannot give back the rows that leave a frame. `bit_xor` would be 0 once only NULLs are left.
 pub(super) fn only_adds(aggregate: &AggregateUDF) -> bool {
     let of_datafusion = [
@@ -103,8 +132,9 @@ fn make_own(call: &mut WindowFunction, function: Function, exclusion: Option<Fra
         .push(params.filter.take().map_or(lit(true), |it| *it));
 }
 
+/// A function that looks at a frame.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Function {
+pub(crate) enum Function {
     Aggregate(Arc<AggregateUDF>),
     First,
     Last,

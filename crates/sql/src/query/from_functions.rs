@@ -21,7 +21,9 @@ use std::sync::Arc;
 use types::{Datum, Error, Result, SqlType};
 
 /// The name of the function of [`unless_empty`].
-pub(super) const UNLESS_EMPTY: &str = "unless_empty";
+const UNLESS_EMPTY: &str = "unless_empty";
+/// The name of the function of [`ordinals`].
+const ORDINALITY: &str = "ordinality";
 /// The clause that arguments stand in.
 pub(super) const CLAUSE: &str = "functions in FROM";
 
@@ -460,6 +462,21 @@ fn call_in_rows_from(item: &ast::FunctionArg) -> Result<(&ast::Function, Option<
     Ok((call, alias))
 }
 
+/// What an Unnest step takes apart, without the calls that only DataFusion needs around it.
+pub(crate) fn bare_set(set: &Expr) -> &Expr {
+    match set {
+        Expr::Alias(alias) => bare_set(&alias.expr),
+        Expr::ScalarFunction(call)
+            if call.name() == super::array_forms::NAME
+                || FunctionUdf::of(&call.func)
+                    .is_some_and(|it| it.function.name == UNLESS_EMPTY) =>
+        {
+            bare_set(&call.args[0])
+        }
+        _ => set,
+    }
+}
+
 /// NULL for an array without elements, which Unnest keeps as a row when it is told to.
 fn unless_empty(array: Typed) -> Typed {
     use crate::functions::{ArgType, ReturnType, ScalarFunction, Volatility};
@@ -484,11 +501,16 @@ fn unless_empty(array: Typed) -> Typed {
     Typed::new(call.call(vec![array.expr]), ty)
 }
 
+/// Whether it is the function of [`ordinals`].
+pub(crate) fn is_ordinality(function: &crate::functions::ScalarFunction) -> bool {
+    function.name == ORDINALITY && function.callee.is_none()
+}
+
 /// `{1, …, n}` for arrays of which the longest has n elements.
 fn ordinals(arrays: &[Typed]) -> Expr {
     use crate::functions::{ArgType, ReturnType, ScalarFunction, Volatility};
     let function = ScalarFunction {
-        name: "ordinality",
+        name: ORDINALITY,
         arguments: vec![ArgType::AnyArray; arrays.len()],
         variadic: false,
         returns: ReturnType::Exact(SqlType::Array(Box::new(SqlType::Int8))),

@@ -77,18 +77,7 @@ impl BodyCall<'_> {
 
     /// The same for what an Unnest step takes apart.
     pub fn of_set(expr: &Expr) -> Option<BodyCall<'_>> {
-        match expr {
-            Expr::Alias(alias) => Self::of_set(&alias.expr),
-            Expr::ScalarFunction(call)
-                if call.name() == super::array_forms::NAME
-                    || FunctionUdf::of(&call.func).is_some_and(|it| {
-                        it.function.name == super::from_functions::UNLESS_EMPTY
-                    }) =>
-            {
-                Self::of_set(&call.args[0])
-            }
-            _ => Self::of(expr).filter(|it| it.routine.returns_set),
-        }
+        Self::of(super::from_functions::bare_set(expr)).filter(|it| it.routine.returns_set)
     }
 }
 

@@ -460,7 +460,7 @@ impl Binder<'_> {
             Some(calls) if IdFunction::of(&routine).is_some_and(IdFunction::tells_id) => {
                 calls.needs_session |= is_ahead || site.clause != super::binder::LONE_CLAUSE;
             }
-            Some(calls) => calls.add(routine.volatility),
+            Some(calls) => calls.add(&routine),
             None => {}
         }
         if is_ahead

@@ -5,6 +5,9 @@
 //! runs. It then counts as STABLE under the rule of [`super::routine_bodies`], so its calls may be made later or less often, and indexes
 //! choose its rows.
 //!
+//! One *uses no tables* if it also names none, whatever values it draws. Most makers of keys are such. An INSERT may call it for many
+//! rows before it writes the first.
+//!
 //! A name counts with all its overloads, and one that is not known counts as having effects. Users' operators and casts are not looked at.
 
 use super::binder::Binder;
@@ -14,7 +17,7 @@ use super::{Planner, aggregates, set_functions, windows};
 use crate::catalog::Relation;
 use crate::catalog::descriptor::ObjectId;
 use crate::catalog::routines::{Language, Routine};
-use crate::functions::Volatility;
+use crate::functions::{Volatility, WITHOUT_EFFECTS};
 use crate::routines::{Callee, program};
 use crate::session::settings::split_identifiers;
 use sqlparser::ast;
@@ -30,11 +33,7 @@ impl Binder<'_> {
     /// Whether the call of a VOLATILE routine may be planned as that of a STABLE one.
     pub(super) fn counts_as_stable(&self, callee: &Callee) -> bool {
         let around = &self.planner.surrounding;
-        let mut search = Search {
-            planner: self.planner,
-            path: self.planner.settings.search_path.to_vec(),
-            seen: BTreeSet::new(),
-        };
+        let mut search = Search::new(self.planner, Allowed::Tables);
         self.bodies.may_be_volatile
             && around.calls.is_some()
             && !around.is_definition
@@ -45,15 +44,56 @@ impl Binder<'_> {
     }
 }
 
-/// Breaks at the first thing that may do more than read.
+impl Planner<'_> {
+    /// Whether a call that has been bound may see or change rows that its statement has written. Only VOLATILE routines can.
+    pub(crate) fn calls_may_use_tables(&self) -> bool {
+        let Some(calls) = self.surrounding.calls else {
+            return true;
+        };
+        let (routines, mut search) = (
+            calls.lock().volatile.clone(),
+            Search::new(self, Allowed::Draws),
+        );
+        routines.iter().any(|it| search.routine(it).is_break())
+    }
+}
+
+/// What a routine may do besides computing.
+#[derive(Clone, Copy, PartialEq)]
+enum Allowed {
+    /// Read them.
+    Tables,
+    /// Of random values, of the time, and from sequences.
+    Draws,
+}
+
+/// Breaks at the first thing that may do more than is allowed.
 struct Search<'a> {
     planner: &'a Planner<'a>,
+    allowed: Allowed,
     /// Of the routine that is being looked at.
     path: Vec<String>,
     seen: BTreeSet<(ObjectId, Vec<String>)>,
 }
 
-impl Search<'_> {
+impl<'a> Search<'a> {
+    fn new(planner: &'a Planner<'a>, allowed: Allowed) -> Self {
+        Search {
+            planner,
+            allowed,
+            path: planner.settings.search_path.to_vec(),
+            seen: BTreeSet::new(),
+        }
+    }
+
+    /// Of a function that has no body.
+    fn allows(&self, name: &str, volatility: Volatility) -> bool {
+        volatility != Volatility::Volatile
+            || self.allowed == Allowed::Draws
+                && (WITHOUT_EFFECTS.contains(&name)
+                    || matches!(name, "gen_random_bytes" | "nextval"))
+    }
+
     /// `false`: it has been looked at, or is being looked at.
     fn is_new(&mut self, object: ObjectId) -> ControlFlow<(), bool> {
         require(self.seen.len() < MAX_OBJECTS)?;
@@ -63,7 +103,7 @@ impl Search<'_> {
     /// Those that are declared STABLE are looked at, too: they may call others.
     fn routine(&mut self, routine: &Routine) -> ControlFlow<()> {
         if routine.language == Language::Internal {
-            return require(routine.volatility != Volatility::Volatile);
+            return require(self.allows(&routine.name, routine.volatility));
         } else if !self.is_new(routine.oid)? {
             return Continue(());
         }
@@ -105,16 +145,12 @@ impl Search<'_> {
             || aggregates::is_aggregate(name)
             || windows::is_window_only(name)
             || set_functions::is_set_returning(name);
-        require(
-            is_known
-                && built_in
-                    .iter()
-                    .all(|it| it.volatility != Volatility::Volatile),
-        )
+        require(is_known && built_in.iter().all(|it| self.allows(name, it.volatility)))
     }
 
     /// A name that is not found is that of a WITH query or a system catalog.
     fn relation(&mut self, written: &ast::ObjectName) -> ControlFlow<()> {
+        require(self.allowed == Allowed::Tables)?;
         let (planner, full) = (self.planner, object_name(written));
         let (name, schema) = present(full.split_last())?;
         let schema = schema.last().map(String::as_str);

@@ -2,17 +2,18 @@
 //!
 //! SQL promises none for `string_agg(t, ',') FROM (SELECT … ORDER BY …) s`, but PostgreSQL keeps it and programs rely
 //! on that. DataFusion forgets a sort that nothing asks for. So the rows are numbered where they are
-//! sorted, and aggregates whose result shows an order are told to go by that number.
+//! sorted, and aggregates whose result shows an order are told to go by that number. Such *places* may have gaps, so
+//! conditions go below the window that gives them, as they would go below the sort.
 
 use super::errors::from_datafusion;
 use crate::walk::Walk;
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, Result as DfResult};
-use datafusion::functions_window::expr_fn::row_number;
+use datafusion::functions_window::row_number::{row_number, row_number_udwf};
 use datafusion::logical_expr::{
     Expr, ExprFunctionExt, Filter, Limit, LogicalPlan, LogicalPlanBuilder, Projection, Sort,
-    SubqueryAlias, WindowFunctionDefinition, cast, lit,
+    SubqueryAlias, WindowFunctionDefinition, WindowUDF, cast, lit,
 };
 use std::sync::Arc;
 use types::Result;
@@ -26,6 +27,20 @@ const ORDERED: [&str; 6] = [
     "json_object_agg",
     "jsonb_object_agg",
 ];
+
+/// The other name of a `row_number` that gives places.
+const PLACE: &str = "place in order";
+
+/// Whether a call over a window gives places.
+pub(crate) fn is_place(call: &Expr) -> bool {
+    match call {
+        Expr::Alias(alias) => is_place(&alias.expr),
+        Expr::WindowFunction(call) => {
+            matches!(&call.fun, WindowFunctionDefinition::WindowUDF(it) if it.aliases() == [PLACE])
+        }
+        _ => false,
+    }
+}
 
 /// Whether an aggregate takes its rows as they come and shows it.
 pub(super) fn shows_order(expr: &Expr) -> bool {
@@ -155,7 +170,8 @@ fn with_number(plan: LogicalPlan, number: Expr, name: &str) -> DfResult<LogicalP
 }
 
 fn sorted(sort: &Sort, name: &str) -> DfResult<(LogicalPlan, Column)> {
-    let number = row_number().order_by(sort.expr.clone()).build()?;
+    let place = WindowUDF::clone(&row_number_udwf()).with_aliases([PLACE]);
+    let number = place.call(Vec::new()).order_by(sort.expr.clone()).build()?;
     let input = with_number(sort.input.as_ref().clone(), number, name)?;
     let plan = LogicalPlan::Sort(Sort {
         input: Arc::new(input),

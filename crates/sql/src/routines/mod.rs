@@ -79,8 +79,8 @@ pub enum Evaluation {
 pub struct PlannedCalls {
     /// The session has to answer calls while the statement runs.
     pub needs_session: bool,
-    /// Not all of them are calls of triggers.
-    pub in_expressions: bool,
+    /// The VOLATILE routines that expressions call.
+    pub volatile: Vec<Arc<Routine>>,
     /// Routines read at the statement's snapshot, which therefore has to be one of all tables.
     pub shares_snapshot: bool,
     /// The plan has stand-ins for the values of parameters. It describes the statement, and each execution needs one of its own.
@@ -100,10 +100,13 @@ pub struct PlannedCalls {
 pub type WrittenOperator = (Option<ast::Expr>, ast::BinaryOperator, ast::Expr);
 
 impl PlannedCalls {
-    pub fn add(&mut self, volatility: Volatility) {
+    pub fn add(&mut self, routine: &Arc<Routine>) {
         self.needs_session = true;
-        self.in_expressions = true;
-        self.shares_snapshot |= volatility != Volatility::Volatile;
+        if routine.volatility != Volatility::Volatile {
+            self.shares_snapshot = true;
+        } else if !self.volatile.iter().any(|it| Arc::ptr_eq(it, routine)) {
+            self.volatile.push(Arc::clone(routine));
+        }
     }
 }
 

@@ -8,6 +8,8 @@ use crate::direct::{AccessPath, Scalar};
 use crate::functions::aggregates::RowAggregate;
 use crate::query::common_rows;
 use std::sync::Arc;
+use syntax::FrameExclusion;
+use types::Datum;
 
 /// A finished plan and its columns.
 pub struct Output {
@@ -227,6 +229,9 @@ pub struct Window {
     pub order: Vec<Order>,
     /// The frame's first and last row.
     pub frame: [FrameEnd; 2],
+    pub exclusion: Option<FrameExclusion>,
+    /// It numbers rows only to keep their order (`query::row_order`), so conditions pass it.
+    pub gives_places: bool,
 }
 
 pub enum WindowFunction {
@@ -244,12 +249,27 @@ pub enum WindowFunction {
     Aggregate(RowAggregate),
 }
 
-#[derive(Clone, Copy)]
 pub enum FrameEnd {
     /// So many rows after the current one.
     Rows(i64),
-    /// The first or last of the rows that sort like the current one.
-    Peer,
+    /// The first or last row of the group of rows that sort alike, so many groups after that of the current one.
+    Groups(i64),
+    /// The first or last row within this distance of the current one's key, which is the only one. It is added to the key.
+    Value(Datum),
+}
+
+/// The last row on which the value of a window function depends.
+#[derive(Clone, Copy)]
+pub enum Reach {
+    /// So many rows after the current one.
+    Rows(i64),
+    /// The last of the rows that sort like the current one.
+    Peers,
+}
+
+impl FrameEnd {
+    /// More rows than a partition has.
+    pub const UNBOUNDED: i64 = u32::MAX as i64;
 }
 
 impl Order {
@@ -264,13 +284,19 @@ impl Order {
 }
 
 impl Window {
-    /// The last row on which a value depends. That of `lag` and `lead` is as far from it as their argument says.
-    pub fn reach(&self) -> FrameEnd {
+    /// That of `lag` and `lead` is as far from this as their argument says.
+    pub fn reach(&self) -> Reach {
         use WindowFunction as F;
         match self.function {
-            F::RowNumber | F::Rank | F::DenseRank | F::Shift(_) => FrameEnd::Rows(0),
-            F::PercentRank | F::CumulativeDistribution | F::Tile => FrameEnd::Rows(u32::MAX.into()),
-            F::First | F::Last | F::Nth | F::Aggregate(_) => self.frame[1],
+            F::RowNumber | F::Rank | F::DenseRank | F::Shift(_) => Reach::Rows(0),
+            F::PercentRank | F::CumulativeDistribution | F::Tile => {
+                Reach::Rows(FrameEnd::UNBOUNDED)
+            }
+            F::First | F::Last | F::Nth | F::Aggregate(_) => match self.frame[1] {
+                FrameEnd::Rows(rows) => Reach::Rows(rows),
+                FrameEnd::Groups(..=0) => Reach::Peers,
+                FrameEnd::Groups(_) | FrameEnd::Value(_) => Reach::Rows(FrameEnd::UNBOUNDED),
+            },
         }
     }
 }

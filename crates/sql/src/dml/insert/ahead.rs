@@ -12,13 +12,12 @@ use types::{Datum, Row};
 impl Insert {
     /// Whether each row is to be written before the next one is computed.
     ///
-    /// `RETURNING currval(…)` is about the row before it, and routines see the rows before theirs. For a trigger it is enough that
+    /// `RETURNING currval(…)` is about the row before it, and volatile routines see the rows before theirs. For a trigger it is enough that
     /// those are written when it needs the session. One that fires before DO UPDATE must also come before the next row's defaults and
     /// triggers.
     pub(super) fn is_one_by_one(&self, plan: &DmlPlan, writer: &Writer<'_>) -> bool {
         let gathers = || {
-            !matches!(&self.source, Source::Values(rows) if rows.len() == 1)
-                && !self.calls_routines
+            self.may_gather
                 && plan.guard.is_none()
                 && writer.should_look_ahead(&plan.target)
                 && !(self.updates() && may_fire_before_update(&plan.target))

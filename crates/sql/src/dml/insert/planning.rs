@@ -146,12 +146,13 @@ pub fn plan(
         let given = columns.iter().copied();
         missing.extend(given.filter(|position| table.columns[*position].identity.is_some()));
     }
+    let has_many_rows = !matches!(&source, Source::Values(rows) if rows.len() == 1);
     let mut insert = Insert {
         source,
         columns,
         missing,
         serial: None,
-        calls_routines: (planner.surrounding.calls).is_none_or(|it| it.lock().in_expressions),
+        may_gather: has_many_rows && !planner.calls_may_use_tables(),
         conflict,
     };
     if overriding != Overriding::User {

@@ -5,6 +5,7 @@ use super::floats::FloatResult;
 use super::fold::Fold;
 use super::folded::{FoldKind, Folded};
 use super::kind::Kind;
+use super::pairs::{Formula, OfPairs, Sums};
 use crate::functions::arithmetic::bigint_out_of_range;
 use datafusion::logical_expr::AggregateUDF;
 use std::cmp::Ordering;
@@ -25,6 +26,7 @@ enum Method {
     Bits(fn(i64, i64) -> i64),
     Fold(FoldKind),
     Collect(Kind),
+    Pairs(Formula),
 }
 
 /// What an aggregate keeps of the rows of one group.
@@ -35,6 +37,38 @@ enum State {
     Value(Datum),
     Fold(Box<Fold>),
     Rows(Vec<Row>),
+    Pairs(Box<Sums>),
+    /// A sum of integers that rows can leave, and how many it has.
+    Integers(i64, u64),
+}
+
+impl Accumulator {
+    /// Whether rows can leave it, and the result is then exactly that of the others.
+    pub fn can_remove(&self) -> bool {
+        match &self.0 {
+            State::Count(_) | State::Integers(..) => true,
+            State::Fold(fold) => matches!(
+                **fold,
+                Fold::Numeric(_) | Fold::Interval { .. } | Fold::Spread(_)
+            ),
+            _ => false,
+        }
+    }
+
+    /// Takes out a row that was added. See [`Self::can_remove`].
+    pub fn remove(&mut self, arguments: &[Datum]) -> Result<()> {
+        match (&mut self.0, arguments) {
+            _ if arguments.iter().any(Datum::is_null) => {}
+            (State::Count(count), _) => *count -= 1,
+            (State::Fold(fold), [value]) => fold.remove(value)?,
+            (State::Integers(sum, count), [Datum::Int8(value)]) => {
+                *sum = sum.checked_sub(*value).ok_or_else(bigint_out_of_range)?;
+                *count -= 1;
+            }
+            _ => return Err(Error::internal("an aggregate that gives no rows back")),
+        }
+        Ok(())
+    }
 }
 
 impl RowAggregate {
@@ -68,7 +102,7 @@ impl RowAggregate {
             (_, _, "bit_xor") => Method::Bits(|a, b| a ^ b),
             (_, _, "array_agg") => Method::Collect(Kind::Array),
             (_, _, "string_agg") => Method::Collect(Kind::Joined),
-            _ => return None,
+            _ => Method::Pairs(own.downcast_ref::<OfPairs>()?.formula()),
         };
         Some(RowAggregate { method, returns })
     }
@@ -94,6 +128,18 @@ impl RowAggregate {
             Method::Sum | Method::Extreme(_) | Method::Bits(_) => State::Value(Datum::Null),
             Method::Fold(kind) => State::Fold(Box::new(Fold::new(kind, false))),
             Method::Collect(_) => State::Rows(Vec::new()),
+            Method::Pairs(_) => State::Pairs(Box::default()),
+        })
+    }
+
+    /// For a frame whose start moves: a state that [can remove](Accumulator::can_remove) rows, if the aggregate has one.
+    pub fn start_moving(&self) -> Accumulator {
+        Accumulator(match (self.method, &self.returns) {
+            (Method::Sum, SqlType::Int8) => State::Integers(0, 0),
+            (Method::Sum, SqlType::Numeric(_)) => {
+                State::Fold(Box::new(Fold::new(FoldKind::NumericSum, true)))
+            }
+            _ => return self.start(),
         })
     }
 
@@ -105,6 +151,11 @@ impl RowAggregate {
             _ if arguments.iter().any(Datum::is_null) => {}
             (State::Count(count), ..) => *count += 1,
             (State::Fold(fold), _, [value]) => fold.add(value.clone())?,
+            (State::Pairs(sums), _, [Datum::Float8(y), Datum::Float8(x)]) => sums.add(*y, *x),
+            (State::Integers(sum, count), _, [Datum::Int8(value)]) => {
+                *sum = sum.checked_add(*value).ok_or_else(bigint_out_of_range)?;
+                *count += 1;
+            }
             (State::Value(first @ Datum::Null), _, [value]) => *first = value.clone(),
             (State::Value(best), Method::Extreme(wanted), [value]) => {
                 if best.compare_typed(value, &self.returns) != wanted {
@@ -137,6 +188,11 @@ impl RowAggregate {
             (State::Count(count), _) => Ok(Datum::Int8(*count)),
             (State::Value(value), _) => Ok(value.clone()),
             (State::Fold(fold), _) => fold.finish(),
+            (State::Integers(_, 0), _) => Ok(Datum::Null),
+            (State::Integers(sum, _), _) => Ok(Datum::Int8(*sum)),
+            (State::Pairs(sums), Method::Pairs(formula)) => {
+                Ok(sums.result(formula).map_or(Datum::Null, Datum::Float8))
+            }
             (State::Rows(rows), Method::Collect(kind)) => {
                 Ok(match kind.finish(rows, &self.returns)? {
                     // DataFusion's `string_agg` has the Arrow type of `json`, and a cast follows it.

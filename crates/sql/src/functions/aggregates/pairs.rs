@@ -14,7 +14,7 @@ use datafusion::logical_expr::{
 use std::sync::Arc;
 
 /// The result for at least one row. `None`: NULL.
-type Formula = fn(&Sums) -> Option<f64>;
+pub(super) type Formula = fn(&Sums) -> Option<f64>;
 
 const FORMULAS: [(&str, Formula); 11] = [
     ("corr", |it| {
@@ -56,6 +56,10 @@ impl OfPairs {
             signature: Signature::exact(vec![DataType::Float64; 2], Volatility::Immutable),
         })))
     }
+
+    pub(super) fn formula(&self) -> Formula {
+        FORMULAS[self.formula].1
+    }
 }
 
 impl AggregateUDFImpl for OfPairs {
@@ -78,12 +82,12 @@ impl AggregateUDFImpl for OfPairs {
     }
 
     fn accumulator(&self, _: AccumulatorArgs) -> Result<Box<dyn Accumulator>> {
-        Ok(Box::new(Pairs(Sums::default(), FORMULAS[self.formula].1)))
+        Ok(Box::new(Pairs(Sums::default(), self.formula())))
     }
 }
 
 #[derive(Debug, Default)]
-struct Sums {
+pub(super) struct Sums {
     count: f64,
     x: f64,
     y: f64,
@@ -94,7 +98,11 @@ struct Sums {
 }
 
 impl Sums {
-    fn add(&mut self, y: f64, x: f64) {
+    pub fn result(&self, formula: Formula) -> Option<f64> {
+        formula(self).filter(|_| self.count > 0.0)
+    }
+
+    pub fn add(&mut self, y: f64, x: f64) {
         let before = self.count;
         self.count += 1.0;
         self.x += x;
@@ -161,10 +169,7 @@ impl Accumulator for Pairs {
     }
 
     fn evaluate(&mut self) -> Result<ScalarValue> {
-        let Pairs(sums, formula) = &*self;
-        Ok(ScalarValue::Float64(
-            formula(sums).filter(|_| sums.count > 0.0),
-        ))
+        Ok(ScalarValue::Float64(self.0.result(self.1)))
     }
 
     fn size(&self) -> usize {

@@ -1,6 +1,6 @@
 //! FULL JOIN: a left join, and then the right side's rows that have no partner.
 //!
-//! Each side runs once, or once in each round of a recursion, and its rows are kept for both halves.
+//! Each side runs once, once in each round of a recursion, or once for each row of a query around it that it reads. Its rows are kept for both halves.
 
 use super::Bound;
 use super::joins::restricted;
@@ -22,9 +22,10 @@ impl Planner<'_> {
         join: &logical::Join,
         sides: [Bound; 2],
     ) -> Planned<Bound> {
-        let may_be_kept = |(side, _): &Bound| side.reads.is_empty() || self.is_of_round(side);
+        let may_be_kept =
+            |(side, _): &Bound| side.reads.is_empty() || !side.acts && !self.is_volatile(side);
         if !sides.iter().all(may_be_kept) {
-            return Err("a full join whose side reads an outer row");
+            return Err("a full join whose side is volatile and reads an outer row");
         }
         // No condition reaches the sides, so they would make too many calls.
         if sides.iter().any(|(side, _)| side.acts_itself()) {
@@ -84,15 +85,8 @@ impl Planner<'_> {
     }
 
     fn on(&mut self, join: &logical::Join, left: &Bound, right: &Bound) -> Planned<Conditions> {
-        // Each half has its own copy of a subquery, and they must agree.
-        if join
-            .filter
-            .as_ref()
-            .is_some_and(crate::query::nested::contains_subquery)
-        {
-            return Err("a subquery in the condition of a full join");
-        }
         let scope = (Arc::clone(&join.schema), [&left.1[..], &right.1].concat());
+        // Each half has its own copy of the condition, and they must agree.
         self.repeatable(|planner| planner.conditions(join.filter.as_ref(), &scope, &mut Vec::new()))
     }
 }

@@ -1,23 +1,18 @@
-//! Aggregates and window functions.
+//! Groupings and their aggregates.
 
 use super::expressions::type_of;
 use super::{Bound, Computed};
 use crate::direct::Scalar;
 use crate::functions::aggregates::{self, RowAggregate};
-use crate::rows::plan::{Aggregate, FrameEnd, GroupingSets, Order, Step, Window, WindowFunction};
+use crate::rows::plan::{Aggregate, GroupingSets, Step};
 use crate::rows::planner::{Origin, Planned, Planner, Scope};
 use crate::rows::relation::Relation;
 use crate::rows::value::Value;
-use datafusion::common::ScalarValue;
-use datafusion::logical_expr::{
-    self as logical, Expr, GroupingSet, WindowFrameBound, WindowFrameUnits,
-    WindowFunctionDefinition,
-};
+use datafusion::logical_expr::{self as logical, Expr, GroupingSet};
 use std::sync::Arc;
 use types::SqlType;
 
 const AGGREGATE: &str = "an aggregate of another kind";
-const WINDOW: &str = "a window function or frame of another kind";
 
 impl Planner<'_> {
     pub(super) fn group(&mut self, group: &logical::Aggregate) -> Planned<Bound> {
@@ -152,84 +147,6 @@ impl Planner<'_> {
             inputs,
         })
     }
-
-    pub(super) fn windows(&mut self, windows: &logical::Window) -> Planned<Bound> {
-        let (mut relation, scope) = self.scoped(&windows.input)?;
-        let mut columns = scope.1.clone();
-        for expr in &windows.window_expr {
-            let mut computed = Vec::new();
-            // Functions over the same window would each draw its keys.
-            let window = match windows.window_expr.len() {
-                1 => self.window(expr, &scope, &mut computed)?,
-                _ => self.repeatable(|planner| planner.window(expr, &scope, &mut computed))?,
-            };
-            columns.push(window.slot);
-            relation = self.over(
-                self.over(relation, Step::Compute(computed)),
-                Step::Window {
-                    window: Arc::new(window),
-                    is_presorted: false,
-                },
-            );
-        }
-        Ok((relation, columns))
-    }
-
-    fn window(&mut self, expr: &Expr, scope: &Scope, computed: &mut Computed) -> Planned<Window> {
-        let call = match expr {
-            Expr::Alias(alias) => return self.window(&alias.expr, scope, computed),
-            Expr::WindowFunction(call) if call.params.null_treatment.is_none() => call,
-            _ => return Err(WINDOW),
-        };
-        let returns = type_of(expr, scope)?;
-        let function = match (&call.fun, call.fun.name()) {
-            (WindowFunctionDefinition::AggregateUDF(it), _) => {
-                WindowFunction::Aggregate(RowAggregate::of(it, returns.clone()).ok_or(AGGREGATE)?)
-            }
-            (_, "row_number") => WindowFunction::RowNumber,
-            (_, "rank") => WindowFunction::Rank,
-            (_, "dense_rank") => WindowFunction::DenseRank,
-            (_, "percent_rank") => WindowFunction::PercentRank,
-            (_, "cume_dist") => WindowFunction::CumulativeDistribution,
-            (_, "ntile") => WindowFunction::Tile,
-            (_, "nth_value") => WindowFunction::Nth,
-            (_, "lag") => WindowFunction::Shift(-1),
-            (_, "lead") => WindowFunction::Shift(1),
-            (_, "first_value") => WindowFunction::First,
-            (_, "last_value") => WindowFunction::Last,
-            _ => return Err(WINDOW),
-        };
-        let (params, frame) = (&call.params, &call.params.window_frame);
-        let mut order: Vec<Order> = self
-            .slots_of(&params.partition_by, scope, computed)?
-            .into_iter()
-            .map(Order::ascending)
-            .collect();
-        order.extend(self.order_of(&params.order_by, &[], scope, computed)?);
-        let origin = match (&function, &order[..params.partition_by.len()]) {
-            (WindowFunction::RowNumber | WindowFunction::Rank, [key]) => {
-                self.rows_per_value(key.slot)
-            }
-            _ => None,
-        };
-        let origin = origin.map_or(Origin::Computed, Origin::Number);
-        Ok(Window {
-            function,
-            arguments: self.slots_of(&params.args, scope, computed)?,
-            filter: params
-                .filter
-                .as_ref()
-                .map(|it| self.slot_of(it, scope, computed))
-                .transpose()?,
-            partition_keys: params.partition_by.len(),
-            order,
-            frame: [
-                frame_end(&frame.start_bound, frame.units)?,
-                frame_end(&frame.end_bound, frame.units)?,
-            ],
-            slot: self.slot(returns, origin),
-        })
-    }
 }
 
 /// Each set as the places of its keys among all `keys`.
@@ -250,25 +167,4 @@ fn sets_of(written: &GroupingSet, keys: &[Expr]) -> Planned<Vec<Vec<usize>>> {
 fn places(some: &[Expr], keys: &[Expr]) -> Planned<Vec<usize>> {
     let place = |expr| keys.iter().position(|key| key == expr).ok_or(AGGREGATE);
     some.iter().map(place).collect()
-}
-
-fn frame_end(bound: &WindowFrameBound, units: WindowFrameUnits) -> Planned<FrameEnd> {
-    let is_rows = units == WindowFrameUnits::Rows;
-    let (sign, distance) = match bound {
-        WindowFrameBound::CurrentRow => {
-            return Ok(if is_rows {
-                FrameEnd::Rows(0)
-            } else {
-                FrameEnd::Peer
-            });
-        }
-        WindowFrameBound::Preceding(distance) => (-1, distance),
-        WindowFrameBound::Following(distance) => (1, distance),
-    };
-    let rows = match distance {
-        unbounded if unbounded.is_null() => u32::MAX,
-        ScalarValue::UInt64(Some(rows)) if is_rows => u32::try_from(*rows).unwrap_or(u32::MAX),
-        _ => return Err(WINDOW),
-    };
-    Ok(FrameEnd::Rows(sign * i64::from(rows)))
 }

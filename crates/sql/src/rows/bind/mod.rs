@@ -14,6 +14,7 @@ mod rounds;
 mod sources;
 mod unions;
 mod volatile;
+mod windows;
 
 use super::calls::has_acting_call;
 use super::plan::{Limit, Order, Step};

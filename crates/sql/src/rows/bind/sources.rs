@@ -2,18 +2,21 @@
 
 use super::Bound;
 use crate::arrow_bridge::sql_type_of;
+use crate::direct::Scalar;
+use crate::query::from_functions::{self, is_ordinality};
+use crate::query::functions::FunctionUdf;
 use crate::query::in_order::has_advisory_call;
 use crate::query::routine_bodies::BodyCall;
 use crate::query::{common_rows, partitions, provider, returned, virtual_table};
 use crate::rows::cost::{self, Estimate};
 use crate::rows::optimize::Demand;
 use crate::rows::plan::{Output, Source, Step};
-use crate::rows::planner::{Origin, Planned, Planner, TOO_LARGE};
+use crate::rows::planner::{Origin, Planned, Planner, Scope, TOO_LARGE};
 use crate::rows::relation::Kind;
-use crate::rows::value::Slot;
+use crate::rows::value::{Slot, Value};
 use crate::statistics::TableStatistics;
 use datafusion::common::DFSchema;
-use datafusion::logical_expr::{LogicalPlan, TableScan, Union, Unnest, Values};
+use datafusion::logical_expr::{Expr, LogicalPlan, TableScan, Union, Unnest, Values};
 use std::sync::Arc;
 use types::SqlType;
 
@@ -191,7 +194,7 @@ impl Planner<'_> {
             let expr = &projection.expr[*from];
             if unnest.list_type_columns.iter().any(|(at, _)| at == from) {
                 let slot = self.slot(sql_type_of(field), Origin::Computed);
-                sets.push((slot, Arc::new(self.value(expr, &scope)?)));
+                sets.push((slot, Arc::new(self.set(expr, &scope)?)));
                 columns.push(slot);
             } else {
                 columns.push(self.slot_of(expr, &scope, &mut computed)?);
@@ -211,6 +214,23 @@ impl Planner<'_> {
             ),
             columns,
         ))
+    }
+
+    /// WITH ORDINALITY comes as a call on the other sets. The step counts their elements itself, so that call loses its arguments.
+    fn set(&mut self, expr: &Expr, scope: &Scope) -> Planned<Value> {
+        let set = from_functions::bare_set(expr);
+        if let Expr::ScalarFunction(call) = set
+            && let Some(FunctionUdf { function, .. }) = FunctionUdf::of(&call.func)
+            && is_ordinality(function)
+        {
+            let call = Scalar::Call {
+                function: Arc::clone(function),
+                arguments: Vec::new(),
+                integers: None,
+            };
+            return Ok(Value::new(call, Vec::new()));
+        }
+        self.value(set, scope)
     }
 
     pub(super) fn new_columns(&mut self, schema: &DFSchema) -> Vec<Slot> {

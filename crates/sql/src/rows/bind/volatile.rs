@@ -18,7 +18,7 @@
 use super::Bound;
 use super::sources::{in_memory, of_kept};
 use crate::direct::Scalar;
-use crate::functions::{ScalarFunction, Volatility};
+use crate::functions::{ScalarFunction, Volatility, WITHOUT_EFFECTS};
 use crate::query::nested::contains_subquery;
 use crate::query::{FunctionUdf, in_order, locking_calls};
 use crate::routines::Evaluation;
@@ -31,17 +31,6 @@ use crate::rows::value::{Asked, Slot, Subquery, Test};
 use datafusion::logical_expr::Expr;
 use std::sync::Arc;
 use types::SqlType;
-
-/// Volatile functions that do nothing but give a value.
-const WITHOUT_EFFECTS: [&str; 7] = [
-    "clock_timestamp",
-    "gen_random_uuid",
-    "random",
-    "random_normal",
-    "uuid_generate_v4",
-    "uuidv4",
-    "uuidv7",
-];
 
 pub const REPEATED: &str =
     "a volatile call in a place that may run more or less often than it is written";

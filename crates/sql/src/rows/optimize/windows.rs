@@ -8,7 +8,7 @@ use super::steps::UNKNOWN_LIMIT;
 use crate::direct::Scalar;
 use crate::functions::comparison::Comparison;
 use crate::rows::cost::{self, Estimate};
-use crate::rows::plan::{FrameEnd, Node, Order, Step, Window, WindowFunction};
+use crate::rows::plan::{Node, Order, Reach, Step, Window, WindowFunction};
 use crate::rows::planner::Planner;
 use crate::rows::relation::{Kind, Relation};
 use crate::rows::value::{Conditions, Value};
@@ -124,10 +124,10 @@ impl Planner<'_> {
         }
         let alike = |keys: &[Order]| self.alike(keys, all.rows, input, conditions);
         let ahead = match window.reach() {
-            FrameEnd::Rows(rows) => {
+            Reach::Rows(rows) => {
                 alike(&window.order[..window.partition_keys]).min(rows.max(0) as f64)
             }
-            FrameEnd::Peer => alike(&window.order),
+            Reach::Peers => alike(&window.order),
         };
         let first = Demand {
             rows: demand.rows + ahead,

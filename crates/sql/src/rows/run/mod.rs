@@ -5,6 +5,7 @@
 
 mod cursors;
 mod draws;
+mod frames;
 mod groups;
 mod kept;
 mod limit;

@@ -20,6 +20,12 @@ const LONG_TEXT_BYTES: usize = 256;
 pub struct Keys<'t>(SmallVec<[(usize, Order, &'t SqlType); 4]>);
 
 impl Keys<'_> {
+    /// The last key and its place.
+    pub fn last(&self) -> (usize, Order) {
+        let (place, order, _) = self.0.last().expect("a frame by values has a key");
+        (*place, *order)
+    }
+
     pub fn compare(&self, a: &[Datum], b: &[Datum]) -> Ordering {
         self.compare_by(|at, _| &a[at], b)
     }

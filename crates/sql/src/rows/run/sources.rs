@@ -6,6 +6,7 @@ use crate::context::StatementContext;
 use crate::direct::Scalar;
 use crate::direct::access::List;
 use crate::query::common_rows::{Begun, Key, Whole};
+use crate::query::from_functions::is_ordinality;
 use crate::query::series::{self, Series};
 use crate::rows::cost;
 use crate::rows::plan::{Node, Output, Source};
@@ -21,6 +22,8 @@ pub(super) enum Set {
     Null,
     Array(Arc<Array>),
     Series(Box<Series>),
+    /// The numbers of the rows that the sets before it have.
+    Ordinals,
 }
 
 impl<'e> Execution<'e> {
@@ -244,6 +247,9 @@ impl<'e> Execution<'e> {
 impl Set {
     pub fn of(scalar: &Scalar, slots: &[Datum], ctx: &StatementContext) -> Result<Set> {
         let eval = |it: &Scalar| it.eval(slots, slots, ctx);
+        if matches!(scalar, Scalar::Call { function, .. } if is_ordinality(function)) {
+            return Ok(Set::Ordinals);
+        }
         if let Scalar::Call {
             function,
             arguments,
@@ -279,6 +285,7 @@ pub(super) fn next_elements(
             Set::Null => None,
             Set::Array(array) => array.elements.get(number).cloned(),
             Set::Series(series) => series.next()?,
+            Set::Ordinals => has_any.then_some(Datum::Int8(number as i64 + 1)),
         };
         has_any |= element.is_some();
         slots[*slot] = element.unwrap_or(Datum::Null);

@@ -1,23 +1,15 @@
 //! Window functions (PostgreSQL's manual, sections 4.2.8 and 9.22).
 
+use super::frames::{Partition, Position};
 use super::kept::Rows;
 use super::sort::{Keys, place};
 use super::{Consumer, Execution, Flow};
-use crate::functions::aggregates::Accumulator;
+use crate::functions::aggregates::{Accumulator, RowAggregate};
 use crate::rows::cost;
-use crate::rows::plan::{FrameEnd, Node, Window, WindowFunction};
+use crate::rows::plan::{Node, Reach, Window, WindowFunction};
 use crate::rows::value::Slot;
 use std::ops::Range;
 use types::{Datum, Error, Result, Row, SqlState};
-
-/// The rows of a partition in their order.
-#[derive(Clone, Copy)]
-enum Partition<'p> {
-    Sorted(&'p [&'p [Datum]]),
-    Whole(&'p Rows),
-    /// More may follow.
-    Begun(&'p Rows),
-}
 
 /// A window, and where kept rows have what it reads.
 struct Layout<'w, 'e> {
@@ -29,13 +21,10 @@ struct Layout<'w, 'e> {
     filter: Option<usize>,
 }
 
-/// The present row in its partition.
+/// How far the rows of a partition have been given out.
 #[derive(Default)]
-struct Position {
-    at: usize,
-    /// The rows that sort like it, and how many such groups there are before them.
-    peers: Range<usize>,
-    groups: usize,
+struct Progress {
+    position: Position,
     /// An aggregate over the last frame, and its value.
     running: Option<(Range<usize>, Accumulator, Datum)>,
 }
@@ -55,7 +44,7 @@ impl<'e> Execution<'e> {
             self.give_known(
                 &layout,
                 Partition::Sorted(rows),
-                &mut Position::default(),
+                &mut Progress::default(),
                 consumer,
             )?;
         }
@@ -70,7 +59,7 @@ impl<'e> Execution<'e> {
         consumer: Consumer<'_, 'e>,
     ) -> Flow {
         let layout = self.layout(slots, window);
-        let (mut rows, mut position) = (Rows::new(slots.len()), Position::default());
+        let (mut rows, mut progress) = (Rows::new(slots.len()), Progress::default());
         self.run(input, &mut |it| {
             if rows.count > 0
                 && layout
@@ -79,16 +68,16 @@ impl<'e> Execution<'e> {
                     .is_ne()
             {
                 it.aside(slots, &mut |it| {
-                    it.give_known(&layout, Partition::Whole(&rows), &mut position, consumer)
+                    it.give_known(&layout, Partition::Whole(&rows), &mut progress, consumer)
                 })?;
-                (rows, position) = (Rows::new(slots.len()), Position::default());
+                (rows, progress) = (Rows::new(slots.len()), Progress::default());
             }
             it.keep(&mut rows, slots)?;
-            it.give_known(&layout, Partition::Begun(&rows), &mut position, consumer)?;
+            it.give_known(&layout, Partition::Begun(&rows), &mut progress, consumer)?;
             // The input may read its slots again.
             it.restore(slots, rows.get(rows.count - 1))
         })?;
-        self.give_known(&layout, Partition::Whole(&rows), &mut position, consumer)
+        self.give_known(&layout, Partition::Whole(&rows), &mut progress, consumer)
     }
 
     fn layout<'w>(&self, slots: &'w [Slot], window: &'w Window) -> Layout<'w, 'e> {
@@ -111,18 +100,19 @@ impl<'e> Execution<'e> {
         &mut self,
         layout: &Layout<'_, 'e>,
         partition: Partition<'_>,
-        position: &mut Position,
+        progress: &mut Progress,
         consumer: Consumer<'_, 'e>,
     ) -> Flow {
-        while position.at < partition.len() {
+        while progress.position.at < partition.len() {
+            let position = &mut progress.position;
             position.find_peers(&layout.keys, partition);
-            if matches!(partition, Partition::Begun(_)) && !position.is_known(layout, partition) {
+            if matches!(partition, Partition::Begun(_)) && !layout.knows(position, partition) {
                 break;
             }
             self.restore(layout.slots, partition.row(position.at))?;
-            self.slots[layout.window.slot] = self.window_value(layout, partition, position)?;
+            self.slots[layout.window.slot] = self.window_value(layout, partition, progress)?;
             consumer(self)?;
-            position.at += 1;
+            progress.position.at += 1;
         }
         Ok(())
     }
@@ -131,21 +121,17 @@ impl<'e> Execution<'e> {
         &mut self,
         layout: &Layout<'_, 'e>,
         partition: Partition<'_>,
-        position: &mut Position,
+        progress: &mut Progress,
     ) -> Flow<Datum> {
-        let Layout {
-            window,
-            ref arguments,
-            filter,
-            ..
-        } = *layout;
-        let mut frame = position.frame(window, partition.len());
-        let Position {
-            at,
-            ref peers,
-            groups,
-            ..
-        } = *position;
+        let (window, arguments) = (layout.window, &layout.arguments);
+        let (at, groups) = (progress.position.at, progress.position.groups);
+        let peers = progress.position.peers.clone();
+        let zone = &self.ctx.settings.time_zone.zone;
+        let mut framed = || {
+            let frame = (progress.position).frame(window, &layout.keys, partition, zone)?;
+            let rows = progress.position.remaining(&frame, window.exclusion);
+            Ok::<_, Error>((frame, rows))
+        };
         let argument = |row: usize, number: usize| {
             let place = arguments.get(number).filter(|_| row < partition.len())?;
             Some(partition.row(row)[*place].clone())
@@ -174,99 +160,91 @@ impl<'e> Execution<'e> {
                 }),
             WindowFunction::Tile => positive(argument(0, 0), "ntile", SqlState(*b"22014"))?
                 .map(|tiles| Datum::Int8(tile(at, partition.len(), tiles) as i64 + 1)),
-            WindowFunction::Nth => positive(argument(at, 1), "nth_value", SqlState(*b"22016"))?
-                .and_then(|number| argument(frame.nth(number - 1)?, 0)),
-            WindowFunction::First => frame.next().and_then(|row| argument(row, 0)),
-            WindowFunction::Last => frame.next_back().and_then(|row| argument(row, 0)),
+            WindowFunction::Nth => {
+                let (_, mut rows) = framed()?;
+                positive(argument(at, 1), "nth_value", SqlState(*b"22016"))?
+                    .and_then(|number| argument(rows.nth(number - 1)?, 0))
+            }
+            WindowFunction::First => framed()?.1.next().and_then(|row| argument(row, 0)),
+            WindowFunction::Last => framed()?.1.next_back().and_then(|row| argument(row, 0)),
+            WindowFunction::Aggregate(function) if window.exclusion.is_some() => {
+                let ((frame, rows), mut state) = (framed()?, function.start());
+                self.spend(frame.len() as f64 * cost::KEEP)?;
+                layout.each_counted(partition, rows, |it| function.add(&mut state, it))?;
+                Some(function.finish(&state)?)
+            }
             WindowFunction::Aggregate(function) => {
-                if let Some((.., value)) = position.running.as_ref().filter(|it| it.0 == frame) {
-                    return Ok(value.clone());
-                }
-                let (done, mut state) = match position.running.take() {
-                    Some((last, state, _)) if last.start == frame.start => (last.end, state),
-                    _ => (frame.start, function.start()),
-                };
-                self.spend(
-                    (frame.end
-                        - if function.keeps_rows() {
-                            frame.start
-                        } else {
-                            done
-                        }) as f64
-                        * cost::KEEP,
-                )?;
-                let counts = |row: &&[Datum]| filter.is_none_or(|at| row[at] == Datum::Bool(true));
-                for row in (done..frame.end).map(|at| partition.row(at)).filter(counts) {
-                    function.add(
-                        &mut state,
-                        &arguments.iter().map(|at| row[*at].clone()).collect::<Row>(),
-                    )?;
-                }
-                let value = function.finish(&state)?;
-                Some(position.running.insert((frame, state, value)).2.clone())
+                let (frame, _) = framed()?;
+                Some(self.aggregate_over(layout, function, partition, frame, progress)?)
             }
         };
         Ok(value.unwrap_or(Datum::Null))
     }
-}
 
-impl<'p> Partition<'p> {
-    fn len(self) -> usize {
-        match self {
-            Partition::Sorted(rows) => rows.len(),
-            Partition::Whole(rows) | Partition::Begun(rows) => rows.count,
+    /// Goes on from the state for the last frame, if no row has left that or the aggregate can give rows back.
+    fn aggregate_over(
+        &mut self,
+        layout: &Layout<'_, 'e>,
+        function: &RowAggregate,
+        partition: Partition<'_>,
+        frame: Range<usize>,
+        Progress { running, .. }: &mut Progress,
+    ) -> Flow<Datum> {
+        if let Some((.., value)) = running.as_ref().filter(|it| it.0 == frame) {
+            return Ok(value.clone());
         }
-    }
-
-    fn row(self, at: usize) -> &'p [Datum] {
-        match self {
-            Partition::Sorted(rows) => rows[at],
-            Partition::Whole(rows) | Partition::Begun(rows) => rows.get(at),
-        }
-    }
-}
-
-impl Position {
-    fn find_peers(&mut self, keys: &Keys<'_>, partition: Partition<'_>) {
-        while self.peers.end < partition.len() {
-            let Range { start, end } = self.peers;
-            if keys
-                .compare(partition.row(start), partition.row(end))
-                .is_ne()
-            {
-                if self.at < end {
-                    return;
-                }
-                self.peers.start = end;
-                self.groups += 1;
+        let (done, mut state) = match running.take() {
+            Some((last, state, _)) if last.start == frame.start => (last.end, state),
+            Some((last, mut state, _)) if frame.start < last.end && state.can_remove() => {
+                let left = last.start..frame.start;
+                layout.each_counted(partition, left, |it| state.remove(it))?;
+                (last.end, state)
             }
-            self.peers.end += 1;
-        }
+            Some(_) => (frame.start, function.start_moving()),
+            None => (frame.start, function.start()),
+        };
+        let read_from = match function.keeps_rows() {
+            true => frame.start,
+            false => done,
+        };
+        self.spend((frame.end - read_from) as f64 * cost::KEEP)?;
+        let new = done..frame.end;
+        layout.each_counted(partition, new, |it| function.add(&mut state, it))?;
+        let value = function.finish(&state)?;
+        Ok(running.insert((frame, state, value)).2.clone())
     }
+}
 
-    /// Whether all rows are there on which its value depends.
-    fn is_known(&self, layout: &Layout<'_, '_>, partition: Partition<'_>) -> bool {
-        let ahead = match (&layout.window.function, layout.window.reach()) {
+impl Layout<'_, '_> {
+    /// Whether all rows are there on which the value at a position depends.
+    fn knows(&self, position: &Position, partition: Partition<'_>) -> bool {
+        let ahead = match (&self.window.function, self.window.reach()) {
             (WindowFunction::Shift(direction), _) => {
-                let distance = layout
-                    .arguments
-                    .get(1)
-                    .and_then(|at| partition.row(self.at)[*at].as_i64());
+                let row = partition.row(position.at);
+                let distance = self.arguments.get(1).and_then(|at| row[*at].as_i64());
                 distance.unwrap_or(1).saturating_mul(*direction)
             }
-            (_, FrameEnd::Rows(rows)) => rows,
-            (_, FrameEnd::Peer) => return self.peers.end < partition.len(),
+            (_, Reach::Rows(rows)) => rows,
+            (_, Reach::Peers) => return position.peers.end < partition.len(),
         };
-        ahead < (partition.len() - self.at) as i64
+        ahead < (partition.len() - position.at) as i64
     }
 
-    fn frame(&self, window: &Window, rows: usize) -> Range<usize> {
-        let border = |end: FrameEnd, from: usize, peer: usize| match end {
-            FrameEnd::Rows(distance) => (from as i64 + distance).clamp(0, rows as i64) as usize,
-            FrameEnd::Peer => peer,
-        };
-        let start = border(window.frame[0], self.at, self.peers.start);
-        start..border(window.frame[1], self.at + 1, self.peers.end).max(start)
+    /// Hands on the arguments of those of the rows that pass the filter.
+    fn each_counted(
+        &self,
+        partition: Partition<'_>,
+        rows: impl Iterator<Item = usize>,
+        mut take: impl FnMut(&[Datum]) -> Result<()>,
+    ) -> Result<()> {
+        let counts = |row: &&[Datum]| self.filter.is_none_or(|at| row[at] == Datum::Bool(true));
+        let mut counted = rows.map(|at| partition.row(at)).filter(counts);
+        counted.try_for_each(|row| match self.arguments[..] {
+            [only] => take(&row[only..=only]),
+            _ => take(&Row::from_iter(
+                self.arguments.iter().map(|at| row[*at].clone()),
+            )),
+        })
     }
 }
 
