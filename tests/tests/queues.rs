@@ -1,6 +1,7 @@
 //! Workers that take jobs from a table: each job is done once, and nobody waits for another.
 
 use crate::gateways::World;
+use crate::gateways::stories::wait_for_waiters;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use std::collections::BTreeSet;
@@ -137,5 +138,27 @@ async fn a_view_that_locks_gives_each_worker_other_jobs() {
         first.ok("SELECT id FROM jobs ORDER BY id").await,
         ["1", "2", "5"]
     );
+    world.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_worker_that_has_fallen_behind_goes_on_at_the_present_head() {
+    let world = World::new().await;
+    let (mut boss, mut worker) = world.clients().await;
+    boss.ok(
+        "CREATE TABLE jobs (id int PRIMARY KEY, done bool); INSERT INTO jobs SELECT g, false FROM generate_series(1, 100) g;
+         CREATE FUNCTION gate() RETURNS bool LANGUAGE plpgsql STABLE AS 'BEGIN PERFORM pg_advisory_xact_lock_shared(1); RETURN true; END'",
+    )
+    .await;
+    boss.ok("BEGIN; SELECT pg_advisory_xact_lock(1)").await;
+    let next =
+        "SELECT id FROM jobs WHERE NOT done AND gate() ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED";
+    let taking = tokio::spawn(async move { worker.ok(next).await });
+    wait_for_waiters(&world, 1).await;
+    boss.ok(
+        "UPDATE jobs SET done = true WHERE id <= 90; INSERT INTO jobs VALUES (0, false); COMMIT",
+    )
+    .await;
+    assert_eq!(taking.await.expect("a job"), ["0"]);
     world.end().await;
 }

@@ -1,7 +1,7 @@
 //! Transaction ids: `pg_current_xact_id()`, `pg_current_snapshot()` and their kin (decision 67).
 //!
-//! A transaction has an id only if it asks for one. Ids are the values of one sequence for the whole cluster. Nothing is written
-//! when one is given: the [`register`] says which ids have *ended*, and all others count as running.
+//! A transaction has an id only if it asks for one, or writes in a database that stores snapshots. Ids are the values of one
+//! sequence for the whole cluster. Nothing is written when one is given: the [`register`] says which ids have *ended*, and all others count as running.
 //!
 //! ```text
 //!   given ──► its transaction's commit writes its row ───────┐

@@ -282,8 +282,8 @@ impl Statement {
             )
     }
 
-    /// Gives a query without LIMIT one: rows beyond these are not to be computed or locked.
-    pub fn limit_to(&mut self, rows: u8) {
+    /// Gives a query without LIMIT one: rows beyond these are not to be computed or locked. Returns whether it got one.
+    pub fn limit_to(&mut self, rows: u8) -> bool {
         if self.lone_expression().is_none()
             && let Statement::Query(query) = self
             && query.limit_clause.is_none()
@@ -298,7 +298,9 @@ impl Statement {
                 offset: None,
                 limit_by: Vec::new(),
             });
+            return true;
         }
+        false
     }
 
     /// Of `SELECT expression`, with no other clause.

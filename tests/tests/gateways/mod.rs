@@ -11,7 +11,7 @@ mod plans;
 mod prepared;
 pub mod random;
 mod snapshots;
-mod stories;
+pub(crate) mod stories;
 mod temporary;
 mod transactions;
 mod versions;

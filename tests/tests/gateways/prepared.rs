@@ -81,3 +81,15 @@ async fn a_bound_statement_does_not_answer_in_another_form() {
     assert_eq!(error.state.as_str(), "0A000", "{error}");
     world.end().await;
 }
+
+#[tokio::test]
+async fn a_parameter_may_have_a_type_that_another_gateway_has_just_made() {
+    let world = World::new().await;
+    let (mut a, mut b) = world.clients().await;
+    a.ok("CREATE TYPE mood AS ENUM ('calm')").await;
+    let oid = a.ok("SELECT 'mood'::regtype::oid").await.remove(0);
+    let types = [oid.parse().expect("an object id")];
+    let parsed = b.session.parse("", "SELECT $1", &types).await;
+    parsed.expect("the type is known");
+    world.end().await;
+}

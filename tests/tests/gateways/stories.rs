@@ -76,7 +76,7 @@ async fn of_two_who_drop_an_index_one_finds_it_gone() {
     world.end().await;
 }
 
-pub(super) async fn wait_for_waiters(world: &World, waiters: usize) {
+pub(crate) async fn wait_for_waiters(world: &World, waiters: usize) {
     let waiting = async {
         while world.store.lock_counts().1 < waiters {
             tokio::task::yield_now().await;

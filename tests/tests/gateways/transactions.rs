@@ -254,3 +254,93 @@ async fn an_upsert_that_waits_for_a_row_leaves_its_entries_to_the_holder() {
         world.end().await;
     }
 }
+
+#[tokio::test]
+async fn a_large_commit_conflicts_only_where_it_writes() {
+    let (world, mut a, mut b) = two_tables().await;
+    a.ok(
+        "CREATE TABLE k (id int PRIMARY KEY, v int); INSERT INTO k SELECT generate_series(1, 400)",
+    )
+    .await;
+    for (read, is_written) in [(101, false), (102, true)] {
+        a.ok(SERIALIZABLE).await;
+        a.ok(&format!("INSERT INTO u SELECT v FROM k WHERE id = {read}"))
+            .await;
+        b.ok(&format!(
+            "{SERIALIZABLE}; UPDATE k SET v = 1 WHERE id % 2 = 0; COMMIT"
+        ))
+        .await;
+        assert_eq!(a.run("COMMIT").await.is_err(), is_written);
+    }
+    // The names of these lie on both sides of that of `t`.
+    a.ok(&format!("{SERIALIZABLE}; DROP TABLE t")).await;
+    b.ok("DO $$ BEGIN FOR i IN 1..41 LOOP
+            EXECUTE format('CREATE TABLE a%1$s (); CREATE TABLE z%1$s ()', i);
+          END LOOP; END $$")
+        .await;
+    a.ok("COMMIT").await;
+    world.end().await;
+}
+
+#[tokio::test]
+async fn where_snapshots_are_stored_a_writer_holds_them_back_before_it_asks_for_its_id() {
+    let (world, mut a, _) = two_tables().await;
+    // These gateways do not share their counter of ids.
+    let mut b = world.client(0).await;
+    for (definition, is_held_back) in [
+        ("SELECT", false),
+        ("CREATE TABLE ticks (taken pg_snapshot)", true),
+        ("ALTER TABLE ticks DROP taken", false),
+    ] {
+        b.ok(definition).await;
+        a.ok("BEGIN; INSERT INTO u VALUES (1)").await;
+        let later = b.ok("SELECT txid_current()").await.remove(0);
+        let sql = format!("SELECT (txid_snapshot_xmin(txid_current_snapshot()) < {later})::int");
+        assert_eq!(b.ok(&sql).await == ["1"], is_held_back, "{definition}");
+        a.ok("COMMIT").await;
+    }
+    world.end().await;
+}
+
+#[tokio::test]
+async fn a_serializable_copy_commits_beside_writers_at_lower_levels() {
+    let (world, mut a, mut b) = two_tables().await;
+    for (work, is_refused) in [
+        ("BEGIN; UPDATE t SET n = 2", false),
+        (
+            "BEGIN ISOLATION LEVEL REPEATABLE READ; INSERT INTO t VALUES (3)",
+            false,
+        ),
+        (
+            "BEGIN ISOLATION LEVEL SERIALIZABLE; UPDATE t SET n = 4",
+            true,
+        ),
+        ("BEGIN; ALTER TABLE t ALTER n TYPE bigint", true),
+    ] {
+        a.ok(&format!("{SERIALIZABLE}; INSERT INTO u TABLE t"))
+            .await;
+        b.ok(&format!("{work}; COMMIT")).await;
+        assert_eq!(a.run("COMMIT").await.is_err(), is_refused, "{work}");
+    }
+    world.end().await;
+}
+
+#[tokio::test]
+async fn a_change_that_looks_again_does_not_wait_with_a_row_that_it_has_left() {
+    let (world, mut a, mut b) = two_tables().await;
+    let mut c = world.client(0).await;
+    a.ok("CREATE TABLE jobs (id int PRIMARY KEY, done bool); INSERT INTO jobs VALUES (1, false), (2, false)")
+        .await;
+    a.ok("BEGIN; UPDATE jobs SET done = true WHERE id = 1")
+        .await;
+    c.ok("BEGIN; UPDATE jobs SET done = true WHERE id = 2")
+        .await;
+    let next = "UPDATE jobs SET done = true WHERE NOT done AND id = (SELECT min(id) FROM jobs WHERE NOT done)";
+    let waiting = tokio::spawn(async move { b.ok(next).await });
+    wait_for_waiters(&world, 1).await;
+    a.ok("COMMIT").await;
+    wait_for_waiters(&world, 1).await;
+    c.ok("DELETE FROM jobs WHERE done; COMMIT").await;
+    assert_eq!(waiting.await.expect("it succeeds"), ["UPDATE 0"]);
+    world.end().await;
+}

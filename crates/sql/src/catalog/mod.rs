@@ -44,12 +44,13 @@ use crate::access::roles;
 use crate::ddl::{is_built_in_schema, schema_missing};
 use descriptor::*;
 use id_map::IdMap;
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 use lookups::{Key, Lookups};
 use reads::{Read, note};
 use relation_names::RelationNames;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use types::packed::id_snapshot::{PG_SNAPSHOT, TXID_SNAPSHOT};
 use types::{Error, Result, SqlState, Timestamp};
 
 /// Anything that lives in a schema's relation namespace.
@@ -112,6 +113,8 @@ pub struct Catalog {
     constraint_tables: OrdMap<ObjectId, ObjectId>,
     /// Referenced table → referencing tables.
     referencing: OrdMap<ObjectId, Vec<ObjectId>>,
+    /// Tables with a column for snapshots of transaction ids, each behind its database.
+    snapshot_tables: OrdSet<(ObjectId, ObjectId)>,
     /// Tables whose row types are, or once were, those of columns.
     column_types: BTreeSet<ObjectId>,
     newest: Timestamp,
@@ -125,6 +128,12 @@ impl Catalog {
     /// picture promises, such as entries of an index.
     pub fn newest(&self) -> Timestamp {
         self.newest
+    }
+
+    /// Whether a table of the database has a column of type `pg_snapshot` or `txid_snapshot`.
+    pub fn stores_snapshots(&self, database: ObjectId) -> bool {
+        let own = (database, ObjectId::MIN)..=(database, ObjectId::MAX);
+        !self.snapshot_tables.is_empty() && self.snapshot_tables.range(own).next().is_some()
     }
 
     /// About what a copy takes beside the descriptors, once it shares no pages.
@@ -190,6 +199,10 @@ impl Catalog {
                 for oid in table.constraint_oids() {
                     self.constraint_tables.insert(oid, table.oid);
                 }
+                let is_snapshot = |it| PG_SNAPSHOT.is(it) || TXID_SNAPSHOT.is(it);
+                if table.live_columns().any(|it| is_snapshot(&it.1.sql_type)) {
+                    self.snapshot_tables.insert((table.database, table.oid));
+                }
                 if let Some(view) = table.defining_view() {
                     self.materialized.insert(table.oid, Arc::new(view));
                 }
@@ -219,6 +232,7 @@ impl Catalog {
         }
         if let Some(table) = self.tables.remove(&oid) {
             self.materialized.remove(&oid);
+            self.snapshot_tables.remove(&(table.database, oid));
             for constraint in table.constraint_oids() {
                 self.constraint_tables.remove(&constraint);
             }

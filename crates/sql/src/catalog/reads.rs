@@ -169,6 +169,8 @@ impl Read {
             index_tables,
             constraint_tables,
             referencing,
+            // No plan depends on it.
+            snapshot_tables: _,
             column_types,
             newest: _,
             last_changes: _,

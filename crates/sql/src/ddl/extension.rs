@@ -123,17 +123,23 @@ pub(super) async fn alter(
     Ok("ALTER EXTENSION")
 }
 
-/// ALTER LANGUAGE … OWNER TO, which dumps have. It is checked and not kept: there are no privileges on languages.
+/// 42704 unless there is such a language.
+pub(super) fn require_language(d: &DdlContext<'_>, name: &str) -> Result<()> {
+    if has_plpgsql(d, name) || matches!(name, "sql" | "c" | "internal") {
+        return Ok(());
+    }
+    let message = format!("language \"{name}\" does not exist");
+    Err(Error::new(SqlState::UNDEFINED_OBJECT, message))
+}
+
+/// ALTER LANGUAGE … OWNER TO, which dumps have. It is checked and not kept: the privileges on languages are fixed.
 pub(super) fn alter_language(
     d: &mut DdlContext<'_>,
     name: &Ident,
     owner: ObjectId,
 ) -> Result<&'static str> {
     let name = ident(name);
-    if !has_plpgsql(d, &name) && !matches!(&name[..], "sql" | "c" | "internal") {
-        let message = format!("language \"{name}\" does not exist");
-        return Err(Error::new(SqlState::UNDEFINED_OBJECT, message));
-    }
+    require_language(d, &name)?;
     if owner != store::BOOTSTRAP_ROLE_OID {
         d.must_own(store::BOOTSTRAP_ROLE_OID, "language", &name)?;
         d.notice("the owner of a language is not kept");

@@ -21,6 +21,10 @@ use types::{Datum, Result, Row};
 /// Rows that SKIP LOCKED is likely to pass over: its first page has so many more.
 const LOCKED_BY_OTHERS: usize = 15;
 
+/// Rows that SKIP LOCKED passes over because others have finished them since its snapshot, before it takes a newer one. Each costs a
+/// lock, so a worker that is far from the rows would otherwise fall further behind those that are near.
+pub(super) const FINISHED_BY_OTHERS: usize = 16;
+
 /// One attempt at an execution.
 pub(super) struct Locking<'a> {
     pub query: &'a DirectQuery,
@@ -34,6 +38,8 @@ pub(super) struct Locking<'a> {
     pub memory: KeptRows,
     /// A row was not there any more when its lock was granted.
     pub is_gone: bool,
+    /// What is left of [`FINISHED_BY_OTHERS`]. At 0 the attempt ends without rows. `None`: it cannot run again, or has found a row.
+    pub finished_left: Option<usize>,
 }
 
 /// What paths in the order of the result have given.
@@ -75,6 +81,10 @@ impl DirectQuery {
 }
 
 impl Locking<'_> {
+    pub fn is_behind(&self) -> bool {
+        self.finished_left == Some(0)
+    }
+
     pub async fn run(&mut self) -> Result<Vec<Row>> {
         let Locking {
             query,
@@ -98,12 +108,12 @@ impl Locking<'_> {
             let mut scan = ctx.timer();
             for piece in &chosen.paths {
                 self.first(piece, enough, &mut first, &mut scan).await?;
-                if !first.is_all || first.rows.len() >= enough {
+                if !first.is_all || first.rows.len() >= enough || self.is_behind() {
                     break;
                 }
             }
             scan.end_scan(path, first.kept, first.read - first.kept);
-            if first.is_all {
+            if first.is_all || self.is_behind() {
                 return finish(first.rows);
             }
             chosen = path.cheapest(Wanted::default(), params, ctx).await;
@@ -124,7 +134,7 @@ impl Locking<'_> {
         let mut may_be_free = self.lock.wait != LockWait::SkipLocked;
         for (number, key) in keys.iter().enumerate() {
             let wanted = enough.saturating_sub(rows.len()).min(keys.len() - number);
-            if wanted == 0 {
+            if wanted == 0 || self.is_behind() {
                 break;
             }
             if self.query.advisory.is_some() {
@@ -184,7 +194,7 @@ impl Locking<'_> {
         };
         let (mut search, patience) = (is_own.then(skip).flatten(), first.patience);
         let mut gathered: Vec<Key> = Vec::new();
-        while first.rows.len() < enough {
+        while first.rows.len() < enough && !self.is_behind() {
             if patience.is_some_and(|most| cursor.rows_read() > most) {
                 first.is_all = false;
                 break;
@@ -314,10 +324,12 @@ impl Locking<'_> {
             }
             LockedRow::Changed(other) => {
                 self.is_gone |= other.is_none() && lock.wait == LockWait::Block;
+                self.finished_left = self.finished_left.map(|it| it - 1);
                 self.transaction.let_go(key);
                 return Ok(None);
             }
         };
+        self.finished_left = None;
         let row = match query.waits {
             // A call for an earlier row may have written this one.
             true => {

@@ -2,7 +2,7 @@
 
 use super::access::{AccessPath, OrderColumn};
 use super::cursor::Reader;
-use super::locking::Locking;
+use super::locking::{FINISHED_BY_OTHERS, Locking};
 use super::scalar::{LARGE_VALUE_BYTES, Scalar, is_large};
 use super::sets::ROWS_BEFORE_FOLDING;
 use super::steps::{Step, limits, project};
@@ -132,8 +132,15 @@ impl DirectQuery {
         params: &[Datum],
     ) -> Result<Option<Vec<Row>>> {
         if let (Some(lock), Source::Table { path, wanted }) = (self.lock, &self.source) {
-            let mut restarts = 0..MAX_RESTARTS;
+            let is_alone = ctx.parts.as_ref().is_none_or(|it| it.has_one_reader);
+            let mut restarts = 0..if is_alone && !self.waits {
+                MAX_RESTARTS
+            } else {
+                0
+            };
+            let skips = lock.wait == LockWait::SkipLocked && self.advisory.is_none();
             loop {
+                let may_run_again = restarts.next().is_some();
                 let mut locking = Locking {
                     query: self,
                     path,
@@ -144,17 +151,20 @@ impl DirectQuery {
                     params,
                     memory: ctx.large_values.kept_rows(),
                     is_gone: false,
+                    finished_left: (skips && may_run_again).then_some(FINISHED_BY_OTHERS),
                 };
                 let rows = Box::pin(locking.run()).await?;
-                let is_gone = locking.is_gone;
+                let (is_gone, is_behind) = (locking.is_gone, locking.is_behind());
                 drop(locking);
                 // A row that has gone may only have got another primary key: the newest snapshot tells.
-                let is_alone = ctx.parts.as_ref().is_none_or(|it| it.has_one_reader);
-                let again = is_gone && is_alone && !self.waits && restarts.next().is_some();
+                let again = is_gone && may_run_again || is_behind;
                 let family = self.pruning().map(|it| it.family.table.oid);
                 let table = family.unwrap_or(path.codec.table().oid);
                 if !again || !transaction.raise_snapshot(&ctx.spans_of([table])).await? {
-                    return Ok(Some(rows));
+                    if !is_behind {
+                        return Ok(Some(rows));
+                    }
+                    restarts = 0..0;
                 }
                 if ctx.queue.is_some() {
                     let mut newer = ctx.clone();
@@ -399,12 +409,27 @@ fn fold_lists(steps: &mut Cow<'_, [Step]>, params: &[Datum], ctx: &StatementCont
 
 /// A row by position with only these columns read; the others are NULL.
 pub fn decode_wanted(codec: &TableCodec, value: &[u8], wanted: &[usize]) -> Result<Row> {
-    let view = codec.view(value)?;
-    let mut row = vec![Datum::Null; codec.table().columns.len()];
+    let mut row = Row::new();
+    decode_into(codec, value, wanted, &mut row)?;
+    Ok(row)
+}
+
+/// The same into a row that is empty, or was last filled with the same columns.
+#[inline]
+pub fn decode_into(
+    codec: &TableCodec,
+    value: &[u8],
+    wanted: &[usize],
+    row: &mut Row,
+) -> Result<()> {
+    let (view, columns) = (codec.view(value)?, codec.table().columns.len());
+    if row.len() != columns {
+        *row = vec![Datum::Null; columns];
+    }
     for position in wanted {
         row[*position] = codec.column(&view, *position)?;
     }
-    Ok(row)
+    Ok(())
 }
 
 /// Whether a stored row meets the path's whole condition.

@@ -3,6 +3,7 @@
 //! The query runs at a snapshot, and then the rows that it has found are locked. If one has changed meanwhile, the query runs again
 //! at a newer snapshot, at most [`MAX_RESTARTS`] times. What its calls have written and notified is undone first ([`Undo`]).
 //! If the statement has read something that stays as it was, a later run adds no rows that are newer than that (`writer::newer`).
+//! The locks of changed rows that a later run does not find are released before it waits for others.
 //! Many rows wait on disk ([`Backlog`]).
 
 use super::backlog::Backlog;
@@ -24,6 +25,9 @@ use types::{Datum, Error, Result, Row, SqlState};
 
 /// The rows of a query in its order, each with the key of the table's row, unless an outer join has found none.
 pub(super) type Found = Backlog<(Option<Key>, Row)>;
+
+/// Changed rows of one run whose locks may be released. Each takes a search among the statement's locks.
+const MAX_RELEASED: usize = 64;
 
 pub(super) struct JoinSearch<'a> {
     pub query: &'a AnalyzedQuery,
@@ -113,12 +117,19 @@ impl JoinSearch<'_> {
         let mut ctx = writer.ctx.clone();
         let mut taken = Mark::before(&ctx, self.query.has_effects);
         let undo = Undo::before(self.query, &ctx, writer.txn);
-        let (mut first, mut surplus) = (None, None);
+        let (mut first, mut surplus, mut changed) = (None, None, Vec::<Key>::new());
         for run in 0..=MAX_RESTARTS {
             let found = self.find(plan, writer, &ctx, runtime, params, first.as_ref());
             let (found, keys) = found.await?;
             drop(surplus.take());
-            if self.lock(writer, &ctx, &found).await? {
+            // A call of the query may rely on the same lock.
+            for key in changed.iter().filter(|_| !self.query.has_effects) {
+                if !keys.contains(key)? {
+                    writer.txn.let_go(key);
+                }
+            }
+            changed = self.lock(writer, &ctx, &found).await?;
+            if changed.is_empty() {
                 if let Some(undo) = undo {
                     writer.txn.release_savepoint(undo.savepoint)?;
                 }
@@ -189,14 +200,14 @@ impl JoinSearch<'_> {
         Ok((found, known))
     }
 
-    /// `false`: a row has changed since the query's snapshot.
+    /// Gives the first rows that have changed since the query's snapshot.
     async fn lock(
         &self,
         writer: &mut Writer<'_>,
         ctx: &StatementContext,
         found: &Found,
-    ) -> Result<bool> {
-        let mut changed = false;
+    ) -> Result<Vec<Key>> {
+        let mut changed = Vec::new();
         for number in 0.. {
             let Some(page) = found.page(number)? else {
                 break;
@@ -213,10 +224,12 @@ impl JoinSearch<'_> {
                 writer.txn.lock_ahead(next, self.mode).await?;
                 let policy = ctx.wait_policy();
                 let locked = (writer.txn).lock_seen_row(key, self.mode, policy, ctx.view.at);
-                changed |= matches!(locked.await?, LockedRow::Changed(_));
+                if matches!(locked.await?, LockedRow::Changed(_)) && changed.len() < MAX_RELEASED {
+                    changed.push(key.clone());
+                }
             }
         }
-        Ok(!changed)
+        Ok(changed)
     }
 }
 

@@ -227,6 +227,8 @@ impl DmlPlan {
                 format!("cannot execute {} in a read-only transaction", self.command),
             ));
         }
+        ctx.assign_id_to_writer(&self.target.table, txn.id())
+            .await?;
         let savepoint = txn.statement_savepoint();
         let result = match &self.rules {
             None => self.run(txn, ctx, runtime, params).await,

@@ -142,6 +142,8 @@ impl Session {
         let (incoming, format) = (encoding.map(Incoming::new), self.format_context());
         let reader = RowReader::new(&table, &places, &copy.options, incoming, Arc::clone(format))?;
         let ctx = self.statement_context(false)?;
+        let txn = self.active_mut()?.txn.id();
+        ctx.assign_id_to_writer(&table, txn).await?;
         let writer = self.table_writer(&catalog, &table, copy.condition.as_deref())?;
         Ok(CopyIn {
             reading: Some(reader.resting(Step::default())),

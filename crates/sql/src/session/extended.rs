@@ -136,12 +136,20 @@ impl Session {
         };
         let (statement, memory) = self.parse_counted(text)?;
         self.refuse_in_failed_block(&statement)?;
+        // Such a type may just have been made or changed at another gateway.
+        let has_user_types = types.iter().any(|oid| *oid >= FIRST_USER_OBJECT_ID);
+        if has_user_types {
+            self.see_definitions_for(&statement).await?;
+        }
         let catalog = self.catalog();
         let declared = types
             .iter()
             .map(|oid| declared_type(*oid, &catalog))
             .collect::<Result<Vec<_>>>()?;
-        let mut prepared = self.plan_newest(text.into(), statement, declared).await?;
+        let mut prepared = match has_user_types {
+            true => self.plan(text.into(), statement, declared)?,
+            false => self.plan_newest(text.into(), statement, declared).await?,
+        };
         prepared.memory = memory;
         let prepared = Arc::new(prepared);
         if let Some(shared) = shared.as_deref()

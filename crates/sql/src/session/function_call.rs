@@ -35,6 +35,9 @@ impl Session {
         formats: &[i16],
         arguments: &[Option<Bytes>],
     ) -> Result<(Datum, SqlType)> {
+        if !routines::ALL.iter().any(|it| it.oid == oid) {
+            self.see_definitions_for_query().await?;
+        }
         let catalog = self.catalog();
         let own = catalog
             .routine(oid)

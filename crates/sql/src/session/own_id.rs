@@ -4,7 +4,9 @@
 //! (decision 41), and stays so when an id follows: a client may have been told it as the row's version.
 
 use super::Session;
+use crate::catalog::descriptor::Table;
 use crate::cluster::require_version;
+use crate::context::StatementContext;
 use crate::instance::Instance;
 use crate::transaction_ids::RunningId;
 use parking_lot::Mutex;
@@ -107,6 +109,24 @@ impl OwnId {
 
     pub(crate) fn has_changed_rows(&self) -> bool {
         self.0.lock().has_changed_rows
+    }
+}
+
+impl StatementContext {
+    /// Before a statement writes rows. A program that stores snapshots, as PgQ does, concludes from them that all who had written by
+    /// some time have ended. So in its database a writer has an id from then on, as in PostgreSQL (decision 95).
+    pub(crate) async fn assign_id_to_writer(&self, table: &Table, txn: TxnId) -> Result<()> {
+        let lacks_id = |own: &&OwnId| {
+            let state = own.0.lock();
+            state.txn == Some(txn) && state.id.is_none()
+        };
+        if self.catalog.stores_snapshots(table.database)
+            && let Some(own) = self.effects.own_id().filter(lacks_id)
+        {
+            let (instance, _) = self.effects.session()?;
+            Box::pin(own.assign(&instance)).await?;
+        }
+        Ok(())
     }
 }
 

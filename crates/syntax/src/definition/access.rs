@@ -69,6 +69,7 @@ pub enum GrantedKind {
     Routine,
     Wrapper,
     Server,
+    Language,
 }
 
 #[derive(Clone, Debug, PartialEq)]

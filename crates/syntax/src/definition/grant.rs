@@ -10,7 +10,7 @@ use types::routine::RoutineKind;
 use types::{Error, Result, SqlState};
 
 /// Kinds of objects: the word for one, and for all.
-const KINDS: [(K, Option<K>, GrantedKind); 9] = [
+const KINDS: [(K, Option<K>, GrantedKind); 10] = [
     (K::Table, Some(K::Tables), GrantedKind::Table),
     (K::Sequence, Some(K::Sequences), GrantedKind::Sequence),
     (K::Function, Some(K::Functions), GrantedKind::Function),
@@ -20,6 +20,7 @@ const KINDS: [(K, Option<K>, GrantedKind); 9] = [
     (K::Type, Some(K::Types), GrantedKind::Type),
     (K::Domain, None, GrantedKind::Type),
     (K::Database, None, GrantedKind::Database),
+    (K::Language, None, GrantedKind::Language),
 ];
 
 impl Parser<'_> {
@@ -234,7 +235,7 @@ impl Parser<'_> {
             || self.is(1, K::From)
             || self.is(1, Symbol::Comma)
             || self.is(1, Symbol::Dot);
-        if !is_name && self.at_any(&[K::Language, K::Large, K::Parameter, K::Tablespace]) {
+        if !is_name && self.at_any(&[K::Large, K::Parameter, K::Tablespace]) {
             let what = self.token_text(self.peek()).to_ascii_uppercase();
             return Err(Error::unsupported(format!("GRANT on {what}")));
         }

@@ -130,6 +130,8 @@ pub enum Access {
 pub struct Into {
     pub targets: Vec<Target>,
     pub strict: bool,
+    /// What runs where `too_many_rows` is checked, if the statement itself was limited to one row.
+    pub with_second_row: Option<Sql>,
 }
 
 /// SQL that is written in the body, or computed by it.

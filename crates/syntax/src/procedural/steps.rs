@@ -136,13 +136,16 @@ impl Reader<'_> {
     fn sql_step(&mut self) -> Result<Action> {
         let mut brackets = 0;
         let before = self.text_within(&mut brackets, &[], true)?;
-        let into = self.destination()?;
+        let mut into = self.destination()?;
         let text = format!("{before} {}", self.text_within(&mut brackets, &[], false)?);
         let id = self.fragment(text.trim_end(), false)?;
-        if let Some(into) = &into {
-            self.program.fragments[id]
-                .statement
-                .limit_to(1 + u8::from(into.strict));
+        if let Some(into) = &mut into {
+            let statement = &mut self.program.fragments[id].statement;
+            if statement.limit_to(1 + u8::from(into.strict)) && !into.strict {
+                let second = self.fragment(text.trim_end(), false)?;
+                self.program.fragments[second].statement.limit_to(2);
+                into.with_second_row = Some(Sql::Static(second));
+            }
         }
         if let Statement::Call(call) = &self.program.fragments[id].statement
             && let FunctionArguments::List(list) = &call.args
@@ -183,6 +186,7 @@ impl Reader<'_> {
         Ok(Some(Into {
             targets: self.separated(Self::target)?,
             strict,
+            with_second_row: None,
         }))
     }
 

@@ -6,7 +6,7 @@ use crate::catalog::descriptor::ObjectId;
 use crate::catalog::lesser::LesserKind;
 use crate::ddl::context::{DdlContext, is_built_in_schema, wrong_kind};
 use crate::ddl::names::{ident, object_name, simple_name};
-use crate::ddl::{built_in, named_type, namespace};
+use crate::ddl::{built_in, extension, named_type, namespace};
 use sqlparser::ast::ObjectName;
 use syntax::RoutineName;
 use syntax::access::{GrantedKind, GrantedObjects};
@@ -27,7 +27,8 @@ pub(super) fn object_kind(kind: GrantedKind) -> ObjectKind {
         GrantedKind::Sequence => ObjectKind::Sequence,
         GrantedKind::Schema => ObjectKind::Schema,
         GrantedKind::Database => ObjectKind::Database,
-        GrantedKind::Type => ObjectKind::Type,
+        // A language has the same one privilege.
+        GrantedKind::Type | GrantedKind::Language => ObjectKind::Type,
         GrantedKind::Wrapper => ObjectKind::Wrapper,
         GrantedKind::Server => ObjectKind::Server,
         GrantedKind::Function | GrantedKind::Procedure | GrantedKind::Routine => {
@@ -90,6 +91,15 @@ fn named(d: &DdlContext<'_>, kind: GrantedKind, name: &ObjectName) -> Result<Tar
     Ok(Target::Stored(match kind {
         GrantedKind::Wrapper => return lesser(LesserKind::Wrapper),
         GrantedKind::Server => return lesser(LesserKind::Server),
+        GrantedKind::Language => {
+            let name = simple_name(name)?;
+            extension::require_language(d, &name)?;
+            if !matches!(&name[..], "sql" | "plpgsql") {
+                let message = format!("language \"{name}\" is not trusted");
+                return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message));
+            }
+            return Ok(Target::BuiltIn(name, Privileges::USAGE));
+        }
         GrantedKind::Database => {
             let name = simple_name(name)?;
             d.catalog

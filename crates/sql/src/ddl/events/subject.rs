@@ -189,6 +189,7 @@ fn of_access(statement: &AccessStatement) -> Option<Subject> {
             GrantedKind::Routine => "ROUTINE",
             GrantedKind::Wrapper => "FOREIGN DATA WRAPPER",
             GrantedKind::Server => "FOREIGN SERVER",
+            GrantedKind::Language => "LANGUAGE",
             GrantedKind::Database => return None,
         };
         Some(Subject {

@@ -5,7 +5,7 @@ use crate::context::{ReadView, StatementContext};
 use crate::direct::access::AccessPath;
 use crate::direct::convert;
 use crate::direct::cursor::Reader;
-use crate::direct::query::{decode_wanted, matches};
+use crate::direct::query::{decode_into, matches};
 use crate::direct::rivals::{Paths, Wanted};
 use crate::direct::sets::ROWS_BEFORE_FOLDING;
 use crate::dml::images::Changed;
@@ -280,7 +280,7 @@ impl Change {
     ) -> Result<bool> {
         let ctx = writer.ctx;
         let mut is_gone = false;
-        let mut keys = Vec::new();
+        let (mut keys, mut row) = (Vec::new(), Vec::new());
         let (mut scan, mut kept, mut removed) = (ctx.timer(), 0, 0);
         let mut paths = paths.iter();
         let Some(mut path) = paths.next() else {
@@ -304,7 +304,7 @@ impl Change {
             if let Some((key, value)) = &next {
                 ctx.pace().await?;
                 if let Some(residual) = &path.residual {
-                    let row = decode_wanted(&path.codec, value, wanted)?;
+                    decode_into(&path.codec, value, wanted, &mut row)?;
                     if !residual.holds(&row, params, ctx)? {
                         removed += 1;
                         continue;

@@ -329,6 +329,14 @@ impl Machine<'_> {
         }
     }
 
+    /// The variable, if the targets are one whole record.
+    fn record_target(&self, targets: &[Target]) -> Option<usize> {
+        let [Target { variable, path }] = targets else {
+            return None;
+        };
+        (path.is_empty() && self.code.types[*variable].is_record()).then_some(*variable)
+    }
+
     /// Gives a row to one record, or its values to several targets, none of which has subscripts.
     pub fn set_row(
         &mut self,
@@ -336,15 +344,12 @@ impl Machine<'_> {
         row: Row,
         row_type: &CompositeType,
     ) -> Result<()> {
-        if let [Target { variable, path }] = targets
-            && path.is_empty()
-            && self.code.types[*variable].is_record()
-        {
+        if let Some(variable) = self.record_target(targets) {
             if let Some(own) = record_to_fill(self.code, &mut self.values, targets, row_type) {
                 *own = row;
                 return Ok(());
             }
-            return self.set(*variable, row_type.record(row), &SqlType::Record);
+            return self.set(variable, row_type.record(row), &SqlType::Record);
         }
         for (target, (value, from)) in targets.iter().zip(padded(row, row_type)) {
             self.assign_at(target, &[], value, from)?;
@@ -366,6 +371,15 @@ impl Frame<'_> {
         row: Option<Row>,
         row_type: &CompositeType,
     ) -> Result<()> {
+        if row.as_ref().is_some_and(|it| it.len() != targets.len())
+            && self.record_target(targets).is_none()
+            && let Some(check) = self.extra_check("strict_multi_assignment")
+        {
+            let message = "number of source and target fields in assignment does not match";
+            let error = Error::new(SqlState::DATATYPE_MISMATCH, message)
+                .hint("Make sure the query returns the exact list of columns.");
+            self.fail_check(check, error)?;
+        }
         let row = row.unwrap_or_else(|| vec![Datum::Null; row_type.fields().len()]);
         if !have_subscripts(targets) {
             return self.set_row(targets, row, row_type);

@@ -12,6 +12,13 @@ const SAVEPOINT: &str = "";
 /// Notices that wait for a client that does not read them. Further ones are dropped.
 const MAX_NOTICES: usize = 100_000;
 
+/// How a check that a statement fails is reported.
+#[derive(Clone, Copy)]
+pub(super) enum ExtraCheck {
+    Error,
+    Warning,
+}
+
 impl Frame<'_> {
     /// Runs a block whose changes are undone if it fails. Variables keep their values.
     pub async fn with_handlers(&mut self, block: &Guard) -> Result<Returned> {
@@ -112,6 +119,27 @@ impl Frame<'_> {
             });
         }
         *self.session.raised.lock() = waiting;
+    }
+
+    /// What `plpgsql.extra_errors` and `plpgsql.extra_warnings` make of one of the checks of PostgreSQL's manual, section 41.12.2.
+    pub fn extra_check(&self, check: &str) -> Option<ExtraCheck> {
+        let names = |setting| {
+            let list = self.ctx.effects.setting(setting).unwrap_or_default();
+            let mut items = list.split(',').map(str::trim);
+            items.any(|it| it.eq_ignore_ascii_case(check) || it.eq_ignore_ascii_case("all"))
+        };
+        match names("plpgsql.extra_errors") {
+            true => Some(ExtraCheck::Error),
+            false => names("plpgsql.extra_warnings").then_some(ExtraCheck::Warning),
+        }
+    }
+
+    pub fn fail_check(&mut self, check: ExtraCheck, error: Error) -> Result<()> {
+        match check {
+            ExtraCheck::Error => return Err(error),
+            ExtraCheck::Warning => self.notify("WARNING", error),
+        }
+        Ok(())
     }
 
     pub fn raise_again(&mut self) -> Error {

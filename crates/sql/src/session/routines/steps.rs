@@ -1,6 +1,7 @@
 //! The instructions that need the session.
 
 use super::code::{Guard, Instruction, Op};
+use super::errors::ExtraCheck;
 use super::frame::{Deep, Frame};
 use super::loops::Loop;
 use super::machine::{Operand, Stop};
@@ -131,8 +132,11 @@ impl<'s> Frame<'s> {
     }
 
     async fn run_into(&mut self, sql: &Sql, into: Option<&Into>) -> Result<()> {
-        let mut outcome = self.run_sql(sql).await?;
         let is_static = matches!(sql, Sql::Static(_));
+        let check = (is_static && into.is_some()).then(|| self.extra_check("too_many_rows"));
+        let check = check.flatten();
+        let checked = check.and(into).and_then(|it| it.with_second_row.as_ref());
+        let mut outcome = self.run_sql(checked.unwrap_or(sql)).await?;
         let statement = &outcome.planned.prepared.statement;
         let sets_found = is_static
             && matches!(
@@ -146,29 +150,32 @@ impl<'s> Frame<'s> {
                     .hint("If you want to discard the results of a SELECT, use PERFORM instead."));
             }
             None => outcome.finish().await?,
-            Some(Into { targets, strict }) => {
-                let mut rows = outcome
-                    .take(if *strict || is_change { 2 } else { 1 })
-                    .await?;
-                match rows.len() {
-                    0 if *strict => {
+            Some(Into {
+                targets, strict, ..
+            }) => {
+                let single = match *strict || is_change {
+                    true => Some(ExtraCheck::Error),
+                    false => check,
+                };
+                let mut rows = outcome.take(1 + usize::from(single.is_some())).await?;
+                match (rows.len(), single) {
+                    (0, _) if *strict => {
                         return Err(Error::new(
                             SqlState::NO_DATA_FOUND,
                             "query returned no rows",
                         ));
                     }
-                    2 => {
-                        return Err(Error::new(
-                            SqlState::TOO_MANY_ROWS,
-                            "query returned more than one row",
-                        )
-                        .hint("Make sure the query returns a single row, or use LIMIT 1."));
+                    (2, Some(check)) => {
+                        let message = "query returned more than one row";
+                        let error = Error::new(SqlState::TOO_MANY_ROWS, message)
+                            .hint("Make sure the query returns a single row, or use LIMIT 1.");
+                        self.fail_check(check, error)?;
+                        rows.pop();
                     }
-                    _ => {
-                        self.assign_row(targets, rows.pop(), &outcome.planned.row_type)
-                            .await?
-                    }
+                    _ => {}
                 }
+                self.assign_row(targets, rows.pop(), &outcome.planned.row_type)
+                    .await?;
                 if is_static {
                     outcome.count
                 } else {
