@@ -23,9 +23,10 @@
 //!   READ COMMITTED     ●──►●──►●────►●    each read, one after the other; the appends
 //! ```
 //!
-//! So transactions of different levels are judged together, each by what its own level promises. This is what
-//! PhantomDB promises, and PostgreSQL where all transactions of a history have one level: it keeps SERIALIZABLE ones apart
-//! from each other only. More than the standard asks: nobody reads what is older than an acknowledged commit.
+//! So transactions of different levels are judged together, each by what its own level promises. As in PostgreSQL, SERIALIZABLE
+//! ones are kept apart from each other only (decision 96). One that reads a list to which lower levels append has the two instants
+//! of REPEATABLE READ, and between them no other SERIALIZABLE one appends to what it has read. More than the standard asks: nobody
+//! reads what is older than an acknowledged commit.
 //!
 //! # Unknown outcomes
 //! A transaction whose outcome is unknown counts as committed if one of its appends was seen. Then all of them must be

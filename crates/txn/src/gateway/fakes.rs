@@ -39,6 +39,8 @@ pub(crate) struct State {
     catalog_changed: Timestamp,
     locks: BTreeMap<(StoreId, ShardId, LeaseId), LockTable>,
     pub(crate) waiting: usize,
+    /// What the last commit has said.
+    pub(crate) isolation: Option<crate::Isolation>,
     /// Waits that their store has ended, by whose they were.
     ended_waits: BTreeMap<(StoreId, TxnId), Error>,
     /// How many more questions for waits are answered with some; `None`: all.
@@ -101,6 +103,7 @@ impl Cluster {
                 catalog_changed: Timestamp::ZERO,
                 locks: BTreeMap::new(),
                 waiting: 0,
+                isolation: None,
                 ended_waits: BTreeMap::new(),
                 waits_told: None,
                 wakers: Vec::new(),

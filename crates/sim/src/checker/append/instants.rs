@@ -2,8 +2,8 @@
 
 use super::graph::{Graph, Kind, Vertex};
 use super::lists::Lists;
-use super::{Isolation, Transaction};
-use std::collections::BTreeMap;
+use super::{Isolation, Operation, Transaction};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// When a transaction does what: see [`super`]'s picture.
 #[derive(Clone, Copy)]
@@ -23,6 +23,8 @@ struct Builder<'l, 'h> {
     /// By place in the history; only of those that count as committed.
     instants: BTreeMap<usize, Instants>,
     unseen: BTreeMap<u64, Unseen>,
+    /// The lists to which transactions below SERIALIZABLE have appended.
+    mixed: BTreeSet<u64>,
 }
 
 /// Appends to a list that no read shows. They come after all that are shown, nobody knows in which order.
@@ -37,8 +39,11 @@ struct Unseen {
 
 /// All dependencies between the transactions of a history. Their number grows with its length.
 pub(super) fn dependencies(lists: &Lists<'_>) -> Graph {
+    let is_lower = |txn: usize| lists.history[txn].isolation != Isolation::Serializable;
+    let lower = (lists.appends()).filter(|it| is_lower(it.txn) && lists.is_committed(it.txn));
     let mut builder = Builder {
         lists,
+        mixed: lower.map(|it| it.list).collect(),
         graph: Graph::default(),
         instants: BTreeMap::new(),
         unseen: BTreeMap::new(),
@@ -59,9 +64,12 @@ pub(super) fn dependencies(lists: &Lists<'_>) -> Graph {
 impl Builder<'_, '_> {
     fn place(&mut self, txn: usize, of: &Transaction) -> Instants {
         let begin = self.graph.vertex(Some(txn));
+        let reads_mixed = |it: &Operation| matches!(it, Operation::Read { list, .. } if self.mixed.contains(list));
+        let has_two =
+            of.operations.iter().any(reads_mixed) && of.operations.iter().any(Operation::is_append);
         let commit = match of.isolation {
-            Isolation::Serializable => begin,
-            Isolation::RepeatableRead | Isolation::ReadCommitted => {
+            Isolation::Serializable if !has_two => begin,
+            _ => {
                 let commit = self.graph.vertex(Some(txn));
                 self.graph.edge(begin, commit, Kind::Within, 0);
                 commit
@@ -119,6 +127,7 @@ impl Builder<'_, '_> {
                 self.graph.edge(commit, instant, Kind::WriteRead, read.list);
             }
             let order = lists.orders[&read.list];
+            self.add_validation(read.txn, read.list, order.iter().skip(read.values.len()));
             match order.get(read.values.len()) {
                 Some(next) => {
                     let writer = lists.writer(*next);
@@ -130,6 +139,20 @@ impl Builder<'_, '_> {
                 }
                 None => self.before_unseen(read.txn, instant, read.list, Kind::ReadWrite),
             }
+        }
+    }
+
+    /// A SERIALIZABLE transaction with two instants commits before the first one of its level whose append it has `missed`.
+    fn add_validation<'v>(&mut self, txn: usize, list: u64, missed: impl Iterator<Item = &'v u64>) {
+        let own = self.instants[&txn];
+        if own.isolation != Isolation::Serializable || own.begin == own.commit {
+            return;
+        }
+        let mut writers = missed.map(|value| self.lists.writer(*value));
+        let next = writers.find(|it| self.instants[it].isolation == Isolation::Serializable);
+        if let Some(next) = next.filter(|it| *it != txn) {
+            let commit = self.instants[&next].commit;
+            self.graph.edge(own.commit, commit, Kind::ReadWrite, list);
         }
     }
 

@@ -33,6 +33,8 @@ struct Database {
     now: u64,
     /// By list: when what was committed.
     lists: Vec<Vec<(u64, u64)>>,
+    /// By list: when a SERIALIZABLE transaction has last appended.
+    serial_appends: Vec<u64>,
     /// By client.
     running: Vec<Option<Running>>,
     history: Vec<Transaction>,
@@ -51,6 +53,7 @@ pub(super) fn history(
         dice: Dice::new(seed),
         now: 0,
         lists: vec![Vec::new(); LISTS as usize],
+        serial_appends: vec![0; LISTS as usize],
         running: (0..clients).map(|_| None).collect(),
         history: Vec::new(),
     };
@@ -138,7 +141,7 @@ impl Database {
         });
         let mut appends: Vec<(u64, u64)> = appends.collect();
         let has_changed = |operation: &Operation| match operation {
-            Operation::Read { list, .. } => self.has_changed(*list, txn.snapshot),
+            Operation::Read { list, .. } => self.serial_appends[*list as usize] > txn.snapshot,
             Operation::Append { .. } => false,
         };
         let is_validated = txn.seen.isolation == Isolation::Serializable
@@ -156,6 +159,9 @@ impl Database {
             }
             for (list, value) in appends {
                 self.lists[list as usize].push((self.now, value));
+                if txn.seen.isolation == Isolation::Serializable {
+                    self.serial_appends[list as usize] = self.now;
+                }
             }
         }
         let outcome = match is_told {

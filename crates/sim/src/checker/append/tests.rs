@@ -116,6 +116,19 @@ fn each_level_allows_what_it_does_not_promise() {
 }
 
 #[test]
+fn write_skew_counts_only_between_serializable_transactions() {
+    for (other, rule) in [(RepeatableRead, ""), (Serializable, "G2 (write skew)")] {
+        let history = [
+            transaction(ReadCommitted, "x+1 y+2"),
+            transaction(Serializable, "x=1 y=2 x+3"),
+            transaction(other, "x=1 y=2 y+4"),
+            transaction(ReadCommitted, "x=13 y=24"),
+        ];
+        assert_eq!(check(&history).map_or_else(|it| it.rule, |_| ""), rule);
+    }
+}
+
+#[test]
 fn a_report_says_who_comes_before_whom_and_why() {
     let texts = ["x= x+1", "x= x+2", "x=12"];
     let history = texts.map(|text| transaction(RepeatableRead, text));

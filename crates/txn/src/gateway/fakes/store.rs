@@ -420,6 +420,7 @@ impl ShardServer for FakeStore {
     ) -> Answer<Committed> {
         self.answer("commit", move |state, me| {
             let (known, lease) = state.held(me, shard)?;
+            state.isolation = request.isolation;
             if !request.writes.iter().all(|(key, _)| known.holds(key)) {
                 return Err(state.mismatch());
             }

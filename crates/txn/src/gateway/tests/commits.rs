@@ -176,3 +176,21 @@ fn what_was_read_in_other_shards_must_not_have_changed() {
         .expect_err("it has changed");
     assert_eq!(error.state, SqlState::SERIALIZATION_FAILURE);
 }
+
+#[test]
+fn a_commit_tells_its_level_unless_the_previous_release_may_hear_it() {
+    let level = Some(crate::Isolation::ReadCommitted);
+    for (version, told) in [(types::Release::V0_2, level), (types::Release::V0_1, None)] {
+        for keys in [&["x"][..], &["a", "x"]] {
+            let cluster = three_shards();
+            let client = Client::at(&cluster, 1);
+            client.gateway.set_cluster_version(version);
+            let request = CommitRequest {
+                isolation: level,
+                ..write(T1, keys)
+            };
+            client.commit(request).expect("free");
+            assert_eq!(cluster.state.lock().isolation, told);
+        }
+    }
+}

@@ -501,6 +501,14 @@ fn cut(frame: &Bytes, by: usize) -> Bytes {
 
 proptest! {
     #[test]
+    fn a_confirmation_may_end_with_its_level(now in timestamp(), isolation in isolation()) {
+        let request = ConfirmRequest { isolation, ..ConfirmRequest::default() };
+        let request = Request::Confirm { shard: ShardId(1), request };
+        let frame = encode_request(now, &request);
+        prop_assert_eq!(shown(&decode_request(frame)), shown(&Some((now, request))));
+    }
+
+    #[test]
     fn requests_come_back_as_they_were(now in timestamp(), request in request(), by in 1usize..30) {
         let frame = encode_request(now, &request);
         prop_assert!(decode_request(cut(&frame, by)).is_none());
