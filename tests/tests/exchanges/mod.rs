@@ -99,7 +99,7 @@ async fn routines_that_cannot_see_the_rows_do_not_part_them() {
            'DECLARE id uuid := gen_random_uuid(); BEGIN RETURN twice(length(id::text)); END';
          CREATE TABLE t (id int PRIMARY KEY, v text DEFAULT token());
          CREATE FUNCTION counted() RETURNS bigint LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT count(*) FROM t); END';
-         CREATE FUNCTION place() RETURNS bigint LANGUAGE plpgsql AS 'BEGIN RETURN counted() + 1; END'",
+         CREATE FUNCTION place(n int) RETURNS bigint LANGUAGE plpgsql STABLE AS 'BEGIN RETURN counted() + 9 * n; END'",
     )
     .await;
     let statements = [
@@ -108,8 +108,13 @@ async fn routines_that_cannot_see_the_rows_do_not_part_them() {
         "INSERT INTO t SELECT g FROM n",
     ];
     pair.take_few(&statements, &["t"]).await;
-    let seeing = pair.compare("INSERT INTO t SELECT place() FROM n", &["t"]);
-    assert!(seeing.await.is_ok());
+    for seeing in [
+        "SELECT counted() FROM n",
+        "VALUES (place(1)), (place(2)), (place(3))",
+    ] {
+        let sql = format!("INSERT INTO t {seeing}");
+        assert!(pair.compare(&sql, &["t"]).await.is_ok());
+    }
 }
 
 #[tokio::test]

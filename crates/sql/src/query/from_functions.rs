@@ -8,7 +8,7 @@ use super::expressions::Site;
 use super::from::{Factor, Left};
 use super::from_tables::column_aliases;
 use super::functions::FunctionUdf;
-use super::in_order::{calls_volatile_routine, has_kept_call};
+use super::in_order::{ONCE, calls_volatile_routine, for_copies, has_kept_call};
 use super::later::later_name;
 use super::names::fold;
 use super::scope::{Relation, Scope, Typed, Visible};
@@ -75,6 +75,12 @@ impl Binder<'_> {
         if keep {
             for (_, value) in &mut values {
                 *value = unless_empty(value.clone());
+            }
+        }
+        if ordinality && returns_set {
+            // Their numbers are made of copies.
+            for (_, value) in &mut values {
+                *value = for_copies(value.clone());
             }
         }
         let shown = alias.map_or_else(|| name.to_string(), |a| fold(&a.name));
@@ -464,12 +470,14 @@ fn call_in_rows_from(item: &ast::FunctionArg) -> Result<(&ast::Function, Option<
 
 /// What an Unnest step takes apart, without the calls that only DataFusion needs around it.
 pub(crate) fn bare_set(set: &Expr) -> &Expr {
+    let is_around = |it: &FunctionUdf| {
+        it.function.callee.is_none() && [UNLESS_EMPTY, ONCE].contains(&it.function.name)
+    };
     match set {
         Expr::Alias(alias) => bare_set(&alias.expr),
         Expr::ScalarFunction(call)
             if call.name() == super::array_forms::NAME
-                || FunctionUdf::of(&call.func)
-                    .is_some_and(|it| it.function.name == UNLESS_EMPTY) =>
+                || FunctionUdf::of(&call.func).is_some_and(is_around) =>
         {
             bare_set(&call.args[0])
         }

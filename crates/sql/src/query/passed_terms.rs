@@ -37,7 +37,9 @@ pub(super) fn pass(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
             LogicalPlan::Aggregate(aggregate) => below_groups(term, aggregate)?,
             _ => None,
         };
-        match passed.filter(|it| !it.is_volatile() && !contains_subquery(it)) {
+        match passed
+            .filter(|it| !it.is_volatile() && !it.contains_outer() && !contains_subquery(it))
+        {
             Some(passed) => below.push(passed),
             None => above.push(term.clone()),
         }

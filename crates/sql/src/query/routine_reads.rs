@@ -5,8 +5,8 @@
 //! runs. It then counts as STABLE under the rule of [`super::routine_bodies`], so its calls may be made later or less often, and indexes
 //! choose its rows.
 //!
-//! One *uses no tables* if it also names none, whatever values it draws. Most makers of keys are such. An INSERT may call it for many
-//! rows before it writes the first.
+//! The same search tells whether an INSERT may make the calls of many rows before it writes the first. A VOLATILE routine must then
+//! name no table, but may draw values, as makers of keys do.
 //!
 //! A name counts with all its overloads, and one that is not known counts as having effects. Users' operators and casts are not looked at.
 
@@ -33,7 +33,7 @@ impl Binder<'_> {
     /// Whether the call of a VOLATILE routine may be planned as that of a STABLE one.
     pub(super) fn counts_as_stable(&self, callee: &Callee) -> bool {
         let around = &self.planner.surrounding;
-        let mut search = Search::new(self.planner, Allowed::Tables);
+        let mut search = Search::new(self.planner, Allowed::Reads);
         self.bodies.may_be_volatile
             && around.calls.is_some()
             && !around.is_definition
@@ -45,25 +45,23 @@ impl Binder<'_> {
 }
 
 impl Planner<'_> {
-    /// Whether a call that has been bound may see or change rows that its statement has written. Only VOLATILE routines can.
-    pub(crate) fn calls_may_use_tables(&self) -> bool {
+    /// Whether a call that has been bound may depend on the rows that its statement has written, or change them.
+    pub(crate) fn calls_may_see_writes(&self) -> bool {
         let Some(calls) = self.surrounding.calls else {
             return true;
         };
-        let (routines, mut search) = (
-            calls.lock().volatile.clone(),
-            Search::new(self, Allowed::Draws),
-        );
+        let routines = calls.lock().in_expressions.clone();
+        let mut search = Search::new(self, Allowed::ReadsAndDraws);
         routines.iter().any(|it| search.routine(it).is_break())
     }
 }
 
-/// What a routine may do besides computing.
-#[derive(Clone, Copy, PartialEq)]
+/// What a routine may do besides computing. It *draws* random values, the time, and the values of sequences.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Allowed {
-    /// Read them.
-    Tables,
-    /// Of random values, of the time, and from sequences.
+    Reads,
+    /// Until a VOLATILE routine is entered, whose reads would see the statement's writes.
+    ReadsAndDraws,
     Draws,
 }
 
@@ -73,7 +71,7 @@ struct Search<'a> {
     allowed: Allowed,
     /// Of the routine that is being looked at.
     path: Vec<String>,
-    seen: BTreeSet<(ObjectId, Vec<String>)>,
+    seen: BTreeSet<(ObjectId, Vec<String>, Allowed)>,
 }
 
 impl<'a> Search<'a> {
@@ -89,7 +87,7 @@ impl<'a> Search<'a> {
     /// Of a function that has no body.
     fn allows(&self, name: &str, volatility: Volatility) -> bool {
         volatility != Volatility::Volatile
-            || self.allowed == Allowed::Draws
+            || self.allowed != Allowed::Reads
                 && (WITHOUT_EFFECTS.contains(&name)
                     || matches!(name, "gen_random_bytes" | "nextval"))
     }
@@ -97,7 +95,7 @@ impl<'a> Search<'a> {
     /// `false`: it has been looked at, or is being looked at.
     fn is_new(&mut self, object: ObjectId) -> ControlFlow<(), bool> {
         require(self.seen.len() < MAX_OBJECTS)?;
-        Continue(self.seen.insert((object, self.path.clone())))
+        Continue(self.seen.insert((object, self.path.clone(), self.allowed)))
     }
 
     /// Those that are declared STABLE are looked at, too: they may call others.
@@ -113,7 +111,10 @@ impl<'a> Search<'a> {
         }
         let program = present(program(routine).ok())?;
         require(program.steps.iter().all(|step| step.action.is_silent()))?;
-        let around = self.path.clone();
+        let around = (self.path.clone(), self.allowed);
+        if self.allowed == Allowed::ReadsAndDraws && routine.volatility == Volatility::Volatile {
+            self.allowed = Allowed::Draws;
+        }
         if let Some((_, path)) = routine.settings.iter().find(|it| it.0 == "search_path") {
             require(!path.contains("$user"))?;
             self.path = split_identifiers(path);
@@ -124,7 +125,7 @@ impl<'a> Search<'a> {
             };
             syntax::walk::visit(query, self)?;
         }
-        self.path = around;
+        (self.path, self.allowed) = around;
         Continue(())
     }
 
@@ -150,7 +151,7 @@ impl<'a> Search<'a> {
 
     /// A name that is not found is that of a WITH query or a system catalog.
     fn relation(&mut self, written: &ast::ObjectName) -> ControlFlow<()> {
-        require(self.allowed == Allowed::Tables)?;
+        require(self.allowed != Allowed::Draws)?;
         let (planner, full) = (self.planner, object_name(written));
         let (name, schema) = present(full.split_last())?;
         let schema = schema.last().map(String::as_str);

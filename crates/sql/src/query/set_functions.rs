@@ -212,8 +212,9 @@ impl Binder<'_> {
     /// Each column of a function that returns several is a function of the registry.
     fn named_columns(&mut self, name: &str, arguments: &[Typed]) -> Result<SetColumns> {
         let types: Vec<SqlType> = arguments.iter().map(|a| a.ty.clone()).collect();
+        let arguments = Vec::from_iter(arguments.iter().cloned().map(super::in_order::for_copies));
         let column = |column: &&str| {
-            let array = self.set_array(&format!("{name} {column}"), arguments.to_vec());
+            let array = self.set_array(&format!("{name} {column}"), arguments.clone());
             let array = array.map_err(|error| match error.state {
                 SqlState::UNDEFINED_FUNCTION => undefined_function(name, &types),
                 _ => error,

@@ -131,11 +131,21 @@ impl Binder<'_> {
         }
         if typed.ty.is_numeric() && !typed.ty.is_integer() && key.is_integer() {
             typed = self.coerce(typed, &SqlType::Int8, true)?;
+        } else if typed.ty == SqlType::Float4 && key.is_float() {
+            // Its shortest digits would be another `float8`.
+            typed = self.coerce(typed, &SqlType::Float8, false)?;
         }
         let value = match super::binder::constant(&typed) {
             Some(value) => Some(value),
             None if is_immutable => self.computed(&typed.expr)?,
             None => return Err(unsupported()),
+        };
+        let value = match (value, &key) {
+            // A time of day knows no days or months.
+            (Some(Datum::Interval(it)), SqlType::Time(_)) => {
+                Some(Datum::Interval(Interval::new(0, 0, it.micros)))
+            }
+            (value, _) => value,
         };
         match (value, &typed.ty) {
             (Some(Datum::Null), _) => Err(Error::new(

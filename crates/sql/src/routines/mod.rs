@@ -79,8 +79,8 @@ pub enum Evaluation {
 pub struct PlannedCalls {
     /// The session has to answer calls while the statement runs.
     pub needs_session: bool,
-    /// The VOLATILE routines that expressions call.
-    pub volatile: Vec<Arc<Routine>>,
+    /// The routines that expressions call.
+    pub in_expressions: Vec<Arc<Routine>>,
     /// Routines read at the statement's snapshot, which therefore has to be one of all tables.
     pub shares_snapshot: bool,
     /// The plan has stand-ins for the values of parameters. It describes the statement, and each execution needs one of its own.
@@ -102,10 +102,9 @@ pub type WrittenOperator = (Option<ast::Expr>, ast::BinaryOperator, ast::Expr);
 impl PlannedCalls {
     pub fn add(&mut self, routine: &Arc<Routine>) {
         self.needs_session = true;
-        if routine.volatility != Volatility::Volatile {
-            self.shares_snapshot = true;
-        } else if !self.volatile.iter().any(|it| Arc::ptr_eq(it, routine)) {
-            self.volatile.push(Arc::clone(routine));
+        self.shares_snapshot |= routine.volatility != Volatility::Volatile;
+        if !(self.in_expressions.iter()).any(|it| Arc::ptr_eq(it, routine)) {
+            self.in_expressions.push(Arc::clone(routine));
         }
     }
 }

@@ -152,7 +152,7 @@ pub fn plan(
         columns,
         missing,
         serial: None,
-        may_gather: has_many_rows && !planner.calls_may_use_tables(),
+        may_gather: has_many_rows && !planner.calls_may_see_writes(),
         conflict,
     };
     if overriding != Overriding::User {

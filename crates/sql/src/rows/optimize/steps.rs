@@ -31,7 +31,10 @@ impl Planner<'_> {
         let (below, above) = split(conditions, |it| match step {
             Step::Unnest { sets, .. } => !it.reads_one_of(sets),
             Step::Limit(_) => false,
-            Step::Window { window, .. } if window.gives_places => !it.reads.contains(&window.slot),
+            // Later slots are those of subqueries above it. Joined with one, it would begin to count anew for each of its rows.
+            Step::Window { window, .. } if window.gives_places => {
+                it.reads.iter().all(|slot| *slot < window.slot)
+            }
             // A fence. PostgreSQL makes joins of such conditions, above the subquery.
             Step::Filter(none) if none.is_empty() => {
                 it.subqueries.iter().all(|it| it.is_value_without(own))

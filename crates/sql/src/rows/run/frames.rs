@@ -185,7 +185,7 @@ impl Bound {
             (Datum::Float4(key), Datum::Float8(it)) => of_floats(f64::from(*key), *it),
             (Datum::Float8(key), Datum::Float8(it)) => of_floats(*key, *it),
             (Datum::Numeric(key), Datum::Numeric(it)) => Bound::Numeric(key.add(it)?),
-            // It does not go round the clock, and days do not count.
+            // It does not go round the clock.
             (Datum::Time(key), Datum::Interval(it)) => Bound::Micros(key.saturating_add(it.micros)),
             (Datum::Date(key), Datum::Interval(it)) => {
                 Bound::Micros(timestamp_plus_interval(date_to_timestamp(*key)?, it)?)
