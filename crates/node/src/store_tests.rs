@@ -175,8 +175,9 @@ async fn validation_of_an_old_snapshot_asks_the_disk() {
     read(&mut clean, "unwritten").await;
     read(&mut stale, "k0").await;
     set(&c, "k0", "1").await.unwrap();
-    for n in 0..5000u32 {
-        let mut txn = c.begin(Isolation::ReadCommitted, false);
+    // More than the sequencer remembers of their level.
+    for n in 0..9000u32 {
+        let mut txn = c.begin(Isolation::Serializable, false);
         txn.put(format!("k{}", n % 7 + 1), "x").unwrap();
         txn.commit().await.unwrap();
     }

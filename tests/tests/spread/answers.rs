@@ -193,7 +193,9 @@ async fn what_other_nodes_have_read_is_validated() {
     world.client.ok("CREATE TABLE sums (n bigint)").await;
     world.client.ok("BEGIN ISOLATION LEVEL SERIALIZABLE").await;
     world.rows("always", "SELECT sum(n) FROM t").await;
-    other.ok("UPDATE t SET n = 0 WHERE id = 450").await;
+    other
+        .ok("BEGIN ISOLATION LEVEL SERIALIZABLE; UPDATE t SET n = 0 WHERE id = 450; COMMIT")
+        .await;
     assert_eq!(
         world
             .client
