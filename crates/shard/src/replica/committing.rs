@@ -2,7 +2,7 @@
 
 use super::errors::{lease_moved, no_quorum, unknown_outcome};
 use super::merging::merged_meanwhile;
-use super::{Body, Checked, Committer, Replica, Request, Submit};
+use super::{Body, Checked, Committer, Replica, Request, State, Submit};
 use crate::command::{Command, Commit, CommitName, Prepare};
 use crate::metrics::seconds;
 use crate::prepared::Open;
@@ -10,9 +10,9 @@ use crate::store_loop::Proposal;
 use futures::channel::oneshot;
 use std::sync::atomic::Ordering;
 use txn::conflict::Other;
-use txn::kv::Committed;
+use txn::kv::{Committed, Span};
 use txn::shard_server::{Failure, LeaseId, Refusal};
-use txn::{Footprint, Validation};
+use txn::{Footprint, Isolation, Validation};
 use types::{Error, StoreId, Timestamp};
 
 impl Replica {
@@ -75,20 +75,11 @@ impl Replica {
             proposal.follows = follows;
             self.shared.store_loop.propose(proposal);
         };
-        if !request.read_spans.is_empty() {
-            let (spans, isolation) = (&request.read_spans, request.isolation);
-            if let Some(key) = state.prepared.meeting(spans, request.read_at, isolation) {
-                self.shared.metrics.validation_failures.increment(1);
-                return Err(Other::Prepared.error(&key).into());
-            }
-            match state.sequencer.validate(spans, checked.reads, isolation) {
-                Validation::Passed => {}
-                Validation::AskDisk(upto) => return Ok(Submit::AskDisk(upto, request)),
-                Validation::Conflict(at, key) => {
-                    self.shared.metrics.validation_failures.increment(1);
-                    return Err(Other::committed(at, request.read_at).error(&key).into());
-                }
-            }
+        let (spans, read_at) = (&request.read_spans, request.read_at);
+        if let Some(upto) =
+            self.validate(&state, spans, read_at, checked.reads, request.isolation)?
+        {
+            return Ok(Submit::AskDisk(upto, request));
         }
         if let Some(key) = self.shared.promises.forbid(&request, &self.shared.time) {
             return match request.reads_promised {
@@ -176,6 +167,31 @@ impl Replica {
         // without open commits says "the last one given", which is still the right answer.
         propose(command);
         Ok(Submit::Queued(answer, at))
+    }
+
+    /// 40001 if a commit that is prepared or remembered writes into the spans after `read_at`. The disk has been asked about those up
+    /// to `checked`. `Some`: it must be asked about those up to this timestamp first.
+    pub(super) fn validate(
+        &self,
+        state: &State,
+        spans: &[Span],
+        read_at: Timestamp,
+        checked: Timestamp,
+        isolation: Option<Isolation>,
+    ) -> Result<Option<Timestamp>, Failure> {
+        if spans.is_empty() {
+            return Ok(None);
+        }
+        let (other, key) = match state.prepared.meeting(spans, read_at, isolation) {
+            Some(key) => (Other::Prepared, key),
+            None => match state.sequencer.validate(spans, checked, isolation) {
+                Validation::Passed => return Ok(None),
+                Validation::AskDisk(upto) => return Ok(Some(upto)),
+                Validation::Conflict(at, key) => (Other::committed(at, read_at), key),
+            },
+        };
+        self.shared.metrics.validation_failures.increment(1);
+        Err(other.error(&key).into())
     }
 
     /// These commits are durable and applied: acknowledges in timestamp order.

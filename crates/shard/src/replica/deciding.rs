@@ -14,8 +14,6 @@ use crate::store_loop::Proposal;
 use futures::channel::oneshot;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use txn::Validation;
-use txn::conflict::Other;
 use txn::kv::{Committed, TxnId, Write};
 use txn::shard_server::{ConfirmRequest, Failure, Fate, LeaseId, SentCommit};
 use types::{Error, SqlState, Timestamp};
@@ -547,22 +545,12 @@ impl Replica {
             return Err(self.not_holder());
         }
         let (txn, spans) = (request.txn, &request.read_spans);
+        if let Some(upto) =
+            self.validate(&state, spans, request.read_at, checked, request.isolation)?
+        {
+            return Ok(Some(upto));
+        }
         if !spans.is_empty() {
-            if let Some(key) = state
-                .prepared
-                .meeting(spans, request.read_at, request.isolation)
-            {
-                self.shared.metrics.validation_failures.increment(1);
-                return Err(Other::Prepared.error(&key).into());
-            }
-            match state.sequencer.validate(spans, checked, request.isolation) {
-                Validation::Passed => {}
-                Validation::AskDisk(upto) => return Ok(Some(upto)),
-                Validation::Conflict(at, key) => {
-                    self.shared.metrics.validation_failures.increment(1);
-                    return Err(Other::committed(at, request.read_at).error(&key).into());
-                }
-            }
             let now = self.shared.time.peek();
             self.shared.promises.add(txn, until, spans.to_vec(), now);
         }
