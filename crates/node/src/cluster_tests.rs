@@ -6,6 +6,7 @@
 )]
 
 mod drafts;
+mod handovers;
 mod moves;
 mod reading;
 mod regions;

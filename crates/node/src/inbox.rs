@@ -426,6 +426,7 @@ impl State {
                 Command::Part(staged) => staged.part.body.len(),
                 Command::Prepare(prepare) => written_bytes(&prepare.writes),
                 Command::Hold(hold) => hold.locks.iter().map(|(key, _)| key.len()).sum(),
+                Command::Handover(it) => it.holders.iter().map(|it| it.locks.bytes()).sum(),
                 Command::Split(_)
                 | Command::Outcome(_)
                 | Command::Forget(_)

@@ -13,6 +13,7 @@
 //! Invariant: everything that waits, does so through [`types::env::Env`], so the simulator runs this
 //! same code in virtual time.
 
+mod claims;
 mod deposed;
 pub mod gc;
 pub mod health;

@@ -554,7 +554,11 @@ impl LogWriter {
                 index,
                 term: first.term,
             });
+            let is_last = commands.iter().any(|it| matches!(it, Command::Handover(_)));
             member.proposed.extend(positions.zip(commands));
+            if is_last {
+                member.go_on_with_handover();
+            }
             for (_, place, span) in spans.extract_if(.., |(of, ..)| *of == shard) {
                 self.traced.add(member, first.index + place, span);
             }

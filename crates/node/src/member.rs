@@ -4,10 +4,12 @@
 mod deferring;
 mod effects;
 mod ground;
+mod handover;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use effects::{Birth, Effect, Union};
+pub(crate) use handover::Left;
 
 use crate::log_writer::drafting::Drafts;
 use crate::prompt::Prompt;
@@ -71,6 +73,7 @@ pub(crate) struct Member {
     /// Who may hold read leases.
     pub(crate) readers: Granted,
     pub(crate) ground: Option<Ground>,
+    pub(crate) left: Option<Left>,
     /// It began as the leader of this term, which was elected in the other shard's group.
     pub(crate) born_led: Option<(ShardId, u64)>,
     /// How often a majority's support was interrupted: see [`LeaseId::confirmed`].
@@ -127,6 +130,7 @@ impl Member {
             commit_ts,
             readers: Granted::default(),
             ground: None,
+            left: None,
             born_led: None,
             last_leader: None,
             confirmed: 0,
@@ -475,6 +479,7 @@ impl Member {
             || membership.is_joint()
             || !voters.contains(&self.record.id)
             || self.readers.until().is_some()
+            || self.is_handing_over()
         {
             return false;
         }

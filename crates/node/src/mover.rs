@@ -316,7 +316,7 @@ impl Mover {
             .await
     }
 
-    /// A transaction loses its locks with the lease, so a move that can wait does, for a lull. That holds others up, so it is
+    /// A transaction whose locks cannot be carried loses them with the lease, so a move that can wait does, for a lull. That holds others up, so it is
     /// tried only while all transactions are short; the move is put off if they are not. After the last try it goes ahead;
     /// an optional one fails after the first.
     pub(crate) async fn spare_transactions(
@@ -330,9 +330,9 @@ impl Mover {
         let mut tries = 0;
         loop {
             self.until_all_are_short(&replica).await?;
-            let lull = Lull::begin(Arc::clone(&replica), &*self.clock, SHORT).await;
+            let lull = self.lull(Arc::clone(&replica), SHORT).await;
             tries += 1;
-            if replica.lock_holders().is_empty() && !replica.has_parts() || tries == LULLS {
+            if replica.holders_at_risk().is_empty() && !replica.has_parts() || tries == LULLS {
                 return Ok(Some(lull));
             }
             if is_optional {
@@ -344,14 +344,24 @@ impl Mover {
     /// The same of a move that cannot wait: it spares those that are about to end.
     pub(crate) async fn spare_the_shortest(&self, shard: ShardId) -> Option<Lull> {
         let replica = self.registry.replicas.get(shard)?;
-        Some(Lull::begin(replica, &*self.clock, Lull::BRIEF).await)
+        Some(self.lull(replica, Lull::BRIEF).await)
+    }
+
+    async fn lull(&self, replica: Arc<LocalReplica>, patience: Duration) -> Lull {
+        Lull::begin(
+            replica,
+            LocalReplica::holders_at_risk,
+            &*self.clock,
+            patience,
+        )
+        .await
     }
 
     async fn until_all_are_short(&self, replica: &LocalReplica) -> Result<()> {
-        let mut earlier = replica.lock_holders();
+        let mut earlier = replica.holders_at_risk();
         let (mut waited, mut short_spans) = (Duration::ZERO, 0);
         loop {
-            let holders = replica.lock_holders();
+            let holders = replica.holders_at_risk();
             let is_span_over = waited.as_millis().is_multiple_of(SHORT.as_millis());
             if is_span_over && !waited.is_zero() {
                 let outlasts = holders.iter().any(|it| earlier.binary_search(it).is_ok());

@@ -41,11 +41,16 @@ impl StorePeer {
     ) -> Self {
         let time = Arc::clone(&shards.time);
         let clock = Arc::clone(&shards.clock);
+        let engine = Arc::clone(&shards.engine);
+        let kv = Service::new(shards, time, clock, Arc::clone(&env.spawn));
+        kv.pass_reminders_to(&manager.gateway);
+        registry.kv.get_or_init(|| Arc::downgrade(&kv));
+        (registry.gateway).get_or_init(|| Arc::downgrade(&manager.gateway));
         StorePeer {
             identity,
-            engine: Arc::clone(&shards.engine),
+            engine,
             registry,
-            kv: Service::new(shards, time, clock, Arc::clone(&env.spawn)),
+            kv,
             snapshots: Arc::new(Receiver::new(snapshots)),
             manager,
             env,

@@ -10,8 +10,11 @@ use crate::salvage::Fence;
 use shard::{LockManager, Metrics, Proposal, Replicas, Shared, StoreLoop};
 use sharding::ShardId;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
+use txn::TxnId;
+use txn::gateway::Gateway;
 use txn::node_clock::NodeClock;
+use txn::rpc::Service;
 use types::{Error, StoreId};
 
 /// See the module.
@@ -28,6 +31,9 @@ pub(crate) struct Registry {
     /// The node is being decommissioned.
     pub(crate) is_leaving: AtomicBool,
     pub(crate) observer: OnceLock<Arc<dyn Observer>>,
+    /// This node's gateway, and what answers those of other nodes. Set before the loop begins.
+    pub(crate) gateway: OnceLock<Weak<Gateway>>,
+    pub(crate) kv: OnceLock<Weak<Service>>,
 }
 
 impl Registry {
@@ -54,7 +60,16 @@ impl Registry {
             copying_nanos: AtomicU64::new(0),
             is_leaving: AtomicBool::new(false),
             observer: OnceLock::new(),
+            gateway: OnceLock::new(),
+            kv: OnceLock::new(),
         }
+    }
+
+    /// Of a transaction that has locks at this store.
+    pub(crate) fn gateway_of(&self, txn: TxnId) -> StoreId {
+        let kv = self.kv.get().and_then(Weak::upgrade);
+        let other = kv.and_then(|kv| kv.gateway_of(txn));
+        other.unwrap_or(self.replicas.shared.store)
     }
 
     /// Whether there are nodes in other regions.

@@ -133,6 +133,11 @@ impl Store {
         self.manager.give_up_leases().await;
     }
 
+    /// The same without a drain: it may get leases again.
+    pub async fn hand_leases_over(&self) {
+        self.manager.hand_leases_over().await;
+    }
+
     /// How many snapshots this store has given of shards whose lease is elsewhere.
     pub fn read_lease_snapshots(&self) -> u64 {
         let shared = &self.shards.replicas.shared;

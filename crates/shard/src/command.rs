@@ -20,6 +20,7 @@
 //! | prepare   | 18   | name (16), at (8), count, shards: first and last key; writes as in a commit |
 //! | hold      | 19   | name (16), key of the record, count, locks: key and mode (1)           |
 //! | outcome over | 20 | as an outcome, then count, what each write of the prepare replaces     |
+//! | handover  | 21   | lease, serial_since (8), count, names (16), count, holders: name (16), gateway, locks as in a hold, count, batches: count, keys |
 //!
 //! What a transaction over several shards writes in this one is whole with a prepare, and waits for the outcome: see
 //! [`crate::prepared`]. A large transaction's prepare has no writes. They come before it in parts, and are resolved or
@@ -37,12 +38,14 @@
 
 mod borders;
 mod commit;
+mod handover;
 mod stages;
 #[cfg(test)]
 mod tests;
 
 pub use borders::{Absorb, Split};
 pub use commit::{Clear, Commit, Replaced};
+pub use handover::{Handover, LockHolder};
 pub use stages::{Hold, Outcome, Prepare, Resolve, StagedPart};
 
 use bytes::Bytes;
@@ -68,6 +71,7 @@ const RESOLVE: u8 = 17;
 const PREPARE: u8 = 18;
 const HOLD: u8 = 19;
 const OUTCOME_OVER: u8 = 20;
+const HANDOVER: u8 = 21;
 
 /// One entry of a shard's log. The table above has the bytes of each kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,6 +97,7 @@ pub enum Command {
     Renounce(u64),
     Clear(Clear),
     Hold(Hold),
+    Handover(Box<Handover>),
 }
 
 /// Replicas that do not lead, and may answer what is newest: see [`Command`].
@@ -135,6 +140,7 @@ impl Command {
             Command::Absorb(absorb) => absorb.encode(),
             Command::Clear(clear) => clear.encode(),
             Command::Hold(hold) => hold.encode(),
+            Command::Handover(handover) => handover.encode(),
         };
         seal(&mut out, 0);
         out
@@ -163,6 +169,7 @@ impl Command {
             Some(ABSORB) => Absorb::read(&mut reader).map(|it| Command::Absorb(Box::new(it))),
             Some(CLEAR) => Clear::read(&mut reader).map(Command::Clear),
             Some(HOLD) => Hold::read(&mut reader).map(Command::Hold),
+            Some(HANDOVER) => Handover::read(&mut reader).map(|it| Command::Handover(Box::new(it))),
             Some(COMMIT_OVER) => Commit::read_over(&mut reader).map(Command::Commit),
             Some(kind) => {
                 return Err(Error::corrupt(format!(

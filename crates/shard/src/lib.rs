@@ -33,8 +33,8 @@ mod table_changes;
 mod written_keys;
 
 pub use command::{
-    Absorb, Clear, Command, Commit, CommitName, Hold, Outcome, Prepare, ReadLease, Replaced,
-    Resolve, Split, StagedPart,
+    Absorb, Clear, Command, Commit, CommitName, Handover, Hold, Outcome, Prepare, ReadLease,
+    Replaced, Resolve, Split, StagedPart,
 };
 pub use lease_end::LeaseEnd;
 pub use local_shards::{LocalShards, Peers};

@@ -20,6 +20,7 @@ mod deciding;
 mod history;
 mod holding;
 mod large;
+mod locking;
 mod nearby;
 mod reading;
 mod snapshots;
@@ -28,7 +29,6 @@ mod split_locks;
 pub use nearby::Peers;
 
 use crate::lock_manager::LockManager;
-use crate::prepared::Until;
 use crate::read_leases;
 use crate::replica::{Body, Frozen, Lull, Replica, Request, lease_moved};
 use crate::replicas::Replicas;
@@ -47,8 +47,8 @@ use txn::kv::{
 use txn::near::{Announcement, Closing, FollowRequest, NearRequest};
 use txn::node_clock::NodeClock;
 use txn::shard_server::{
-    Answer, ConfirmRequest, Failure, Fate, Granted, InheritRequest, LeaseId, Refusal, SentCommit,
-    ShardServer,
+    Answer, Claimed, ConfirmRequest, Failure, Fate, Granted, InheritRequest, LeaseId, Refusal,
+    SentCommit, ShardServer,
 };
 use txn::two_phase::HoldRequest;
 use txn::{Queue, Waiting};
@@ -183,19 +183,6 @@ impl LocalShards {
         Failure::Refused(Refusal::Mismatch { newer })
     }
 
-    /// The lease under which the transaction gets locks now.
-    fn lease_for_locks(
-        &self,
-        replica: &Replica,
-        txn: TxnId,
-    ) -> std::result::Result<LeaseId, Failure> {
-        let lease = replica.lease().ok_or_else(|| replica.not_holder())?;
-        match replica.keeps_out(txn, &*self.clock) {
-            true => Err(holder_is_unknown()),
-            false => Ok(lease),
-        }
-    }
-
     fn is_late(&self, replica: &Replica) -> bool {
         let now = self.time.peek();
         now > replica.lease_end() && (replica.lease_may_go_on(now) || replica.has_lapsed(now))
@@ -231,7 +218,8 @@ impl LocalShards {
     ) -> std::result::Result<(), Failure> {
         let replica = self.replica(shard)?;
         // A commit that is on its way with writes on both sides would take more rounds, and a large one would fail.
-        let _lull = Lull::begin(Arc::clone(&replica), &*self.clock, Lull::BRIEF).await;
+        let holders = Replica::lock_holders;
+        let _lull = Lull::begin(Arc::clone(&replica), holders, &*self.clock, Lull::BRIEF).await;
         let begun = replica.begin_split(at, right, || self.time.now());
         let applied = begun.map_err(|failure| match failure {
             // Whoever asks here for a key of another shard has to learn of that one.
@@ -443,28 +431,7 @@ impl ShardServer for LocalShards {
         mode: LockMode,
         policy: WaitPolicy,
     ) -> Answer<Granted> {
-        let replica = ready!(self.replica(shard));
-        let descriptor = replica.descriptor();
-        ready!(self.if_held(&replica, descriptor.holds(key), ()));
-        let lease = ready!(self.lease_for_locks(&replica, txn));
-        replica.load.locked(gateway, key);
-        let locked = self.locks.lock(txn, key, mode, policy);
-        replica.note_if_split(txn, &descriptor);
-        let is_settled = || {
-            matches!(locked, MaybeReady::Ready(_))
-                && replica
-                    .await_outcome(key, None, Timestamp::MAX, Until::Readable)
-                    .is_none()
-        };
-        if replica.has_prepared() && !is_settled() {
-            let key = Key::copy_from_slice(key);
-            return self.lock_decided(replica, lease, key, locked);
-        }
-        // A lock that is granted under a lease that is over already is found out at the commit.
-        locked.map(move |granted| match granted {
-            Ok(granted) => Ok(Granted { granted, lease }),
-            Err(error) => Err(error.into()),
-        })
+        self.lock_key(ready!(self.replica(shard)), gateway, txn, key, mode, policy)
     }
 
     fn lock_fresh(
@@ -475,31 +442,11 @@ impl ShardServer for LocalShards {
         keys: &Arc<[Key]>,
     ) -> Answer<Granted> {
         let replica = ready!(self.replica(shard));
-        let descriptor = replica.descriptor();
-        let mut ends = keys.first().into_iter().chain(keys.last());
-        ready!(self.if_held(&replica, ends.all(|key| descriptor.holds(key)), ()));
-        let lease = ready!(self.lease_for_locks(&replica, txn));
-        // Locks first: a transaction that wrote one of the keys has released it after that was applied or prepared.
-        let locked = ready!(self.locks.lock_fresh(txn, keys).map_err(Failure::from));
-        replica.note_if_split(txn, &descriptor);
-        let first = keys.first().map_or(&[][..], |key| key);
-        let end = keys
-            .last()
-            .map_or(Vec::new(), |key| [&key[..], b"\0"].concat());
-        let undecided =
-            || replica.await_outcome(first, Some(&end), Timestamp::MAX, Until::Readable);
-        if !locked || undecided().is_some() {
-            let granted = false;
-            return MaybeReady::ready(Ok(Granted { granted, lease }));
-        }
-        let snapshot = replica.snapshot(&*self.engine, first, &end, Timestamp::MAX);
-        let fresh = mvcc::none_written(&*snapshot, keys);
-        let fresh = self.replicas.checked(&replica, fresh);
-        if matches!(fresh, Err(Failure::Refused(_))) {
-            // Nothing was done.
-            self.locks.unlock(txn, keys);
-        }
-        MaybeReady::ready(fresh.map(|granted| Granted { granted, lease }))
+        MaybeReady::ready(self.lock_batch(&replica, txn, keys))
+    }
+
+    fn claim(&self, shard: ShardId, gateway: StoreId, live: &[TxnId]) -> Answer<Option<Claimed>> {
+        MaybeReady::ready(ready!(self.replica(shard)).claim(gateway, live))
     }
 
     fn waits(&self, of: &[TxnId]) -> Answer<Vec<Queue>> {
@@ -580,7 +527,8 @@ impl ShardServer for LocalShards {
 
     fn inherit(&self, shard: ShardId, request: InheritRequest) -> Answer<Timestamp> {
         if !self.locks.inherit(request.pool, &request.heirs) {
-            return MaybeReady::ready(Err(lease_moved().into()));
+            let replica = ready!(self.replica(shard));
+            return MaybeReady::ready(Err(replica.lacks_lease(request.locked_under)));
         }
         let request = ConfirmRequest {
             txn: request.pool,
@@ -609,8 +557,11 @@ impl ShardServer for LocalShards {
         let replica = ready!(self.replica(shard));
         replica.load.commits(gateway, &request.writes);
         // The locks of a gateway that was given up are released; its commit may arrive all the same.
-        if gateway != self.store && locked_under.is_some() && self.locks.has_lost_locks(txn) {
-            return MaybeReady::ready(Err(lease_moved().into()));
+        if let Some(lease) = locked_under
+            && gateway != self.store
+            && self.locks.has_lost_locks(txn)
+        {
+            return MaybeReady::ready(Err(replica.lacks_lease(lease)));
         }
         let submitted = check_keys(request.writes.iter().map(|(key, _)| &key[..])).and_then(|()| {
             let request = Request {

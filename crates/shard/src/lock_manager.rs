@@ -16,7 +16,7 @@ use std::time::Duration;
 use txn::gateway::POOL_LIFE;
 use txn::kv::{Key, LockMode, TxnId, WaitPolicy};
 use txn::shard_server::Heir;
-use txn::{Acquire, LockLimits, LockTable, Queue, Ticket};
+use txn::{Acquire, CarriedLocks, LockLimits, LockTable, Queue, Ticket};
 use types::env::Clock;
 use types::trace::Span;
 use types::{Error, MaybeReady, Result, SqlState};
@@ -165,6 +165,41 @@ impl LockManager {
         }
     }
 
+    /// See [`LockTable::can_carry`].
+    pub fn can_carry(&self, txn: TxnId) -> bool {
+        self.state.lock().table.can_carry(txn)
+    }
+
+    /// Takes out what the transaction holds from `start` to below `end`, if there is `room` for the bytes of those keys.
+    pub fn take_out_within(
+        &self,
+        txn: TxnId,
+        start: &[u8],
+        end: Option<&[u8]>,
+        room: &mut usize,
+    ) -> Option<CarriedLocks> {
+        let mut state = self.state.lock();
+        let locks = state.table.locks_within(txn, start, end)?;
+        // It may have ended just now.
+        let bytes = Some(locks.bytes()).filter(|bytes| *bytes > 0)?;
+        *room = room.checked_sub(bytes)?;
+        let granted = state.table.take_out(txn, &locks, false);
+        state.wake(granted);
+        Some(locks)
+    }
+
+    /// See [`LockTable::put_in`].
+    pub fn put_in(&self, txn: TxnId, locks: &CarriedLocks) -> bool {
+        self.state.lock().table.put_in(txn, locks)
+    }
+
+    /// Releases locks that were put in for a transaction of which the store will hear no more.
+    pub fn give_up(&self, txn: TxnId, locks: &CarriedLocks) {
+        let mut state = self.state.lock();
+        let granted = state.table.take_out(txn, locks, true);
+        state.wake(granted);
+    }
+
     /// Makes the heirs holders of keys that the pool holds. `false`: one of them is not held any more.
     pub fn inherit(&self, pool: TxnId, heirs: &[Heir]) -> bool {
         let mut state = self.state.lock();
@@ -244,7 +279,7 @@ impl LockManager {
         }
     }
 
-    /// Ends the waits in a shard that has left this store. A search for deadlocks may not ask here any more.
+    /// Ends the waits in a shard that has left this store, or whose lease has. A search for deadlocks may not ask here any more.
     pub fn end_waits_in(&self, shard: &ShardDescriptor) {
         let mut state = self.state.lock();
         for ticket in state.table.tickets_for(|key| shard.holds(key)) {

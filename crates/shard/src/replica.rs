@@ -5,6 +5,7 @@
 //! stands in `leasing.rs`.
 
 mod beside_prepared;
+mod carrying;
 mod catching_up;
 mod committing;
 mod deciding;
@@ -256,6 +257,11 @@ pub struct Replica {
     moving: AtomicBool,
     /// Until when there is a [`Lull`]; 0: there is none.
     lull_nanos: AtomicU64,
+    /// The term of the last lease whose locks were carried away.
+    handed_over: AtomicU64,
+    arrived: Mutex<Option<carrying::Arrived>>,
+    /// Whether some of those locks are not claimed yet. Spares the mutex.
+    has_unclaimed: AtomicBool,
     /// See [`Replica::cancel_move`].
     move_cancelled: AtomicBool,
     /// The newest commit of this lease, or where the lease began.
@@ -382,6 +388,9 @@ impl Replica {
             given_up: AtomicBool::new(false),
             moving: AtomicBool::new(false),
             lull_nanos: AtomicU64::new(0),
+            handed_over: AtomicU64::new(0),
+            arrived: Mutex::default(),
+            has_unclaimed: AtomicBool::new(false),
             move_cancelled: AtomicBool::new(false),
             newest: AtomicU64::new(0),
             newest_snapshot: AtomicU64::new(0),

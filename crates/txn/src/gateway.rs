@@ -21,11 +21,13 @@
 //! - A read timestamp holds every commit acknowledged before, in the shards of the scope (`gateway/snapshot.rs`).
 //! - A transaction commits only while its locks stand, within the bounds that `gateway/commit.rs` states, and
 //!   holds none of them after its end, if necessary by the roll call (`gateway/roll_call.rs`).
+//! - Locks stand also when their lease is handed over (`gateway/claims.rs`).
 //! - The same holds for locks of tables that a pool keeps for it (`gateway/pools.rs`).
 //! - A commit is sent once; if its answer is lost and the shard cannot tell what became of it, the error is 40003.
 //! - Transactions do not wait for each other for ever, at whatever stores they do (`gateway/deadlocks.rs`).
 
 mod asking;
+mod claims;
 mod commit;
 mod deadlocks;
 #[cfg(test)]
@@ -122,6 +124,21 @@ impl Gateway {
     /// be missed: it is told which transactions live.
     pub fn connected(&self, store: StoreId) {
         self.shared.meet(store);
+    }
+
+    /// Tells the gateway of a store, which may be this one, that it has locks to claim in a shard whose lease has come here.
+    pub fn remind(&self, gateway: StoreId, shard: ShardId) {
+        match gateway == self.shared.store {
+            true => self.claim(gateway, shard),
+            false => self.shared.server(gateway).remind(shard),
+        }
+    }
+
+    /// A store has reminded this gateway. It does so again if this fails.
+    pub(crate) fn claim(&self, store: StoreId, shard: ShardId) {
+        let shared = Arc::clone(&self.shared);
+        let claim = async move { drop(shared.claim(store, shard).await) };
+        self.shared.env.spawn.spawn("claim", Box::pin(claim));
     }
 
     /// Ends a transaction over several shards whose gateway is silent: finds out what becomes of it, unless that is known
@@ -355,6 +372,10 @@ impl Shards for Gateway {
 
     fn unlock_all(&self, txn: TxnId) {
         self.shared.unlock_all(txn);
+    }
+
+    fn confirm_and_unlock(&self, txn: TxnId) -> MaybeReady<Result<()>> {
+        self.shared.confirm_and_unlock(txn)
     }
 
     fn whole_commit_bytes(&self) -> usize {

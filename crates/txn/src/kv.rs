@@ -606,6 +606,12 @@ pub trait Shards: Send + Sync + 'static {
     /// Releases all locks of `txn` (end of transaction).
     fn unlock_all(&self, txn: TxnId);
 
+    /// The same at the commit of a transaction without writes. 40001 if some were lost before. They go also if the answer is dropped.
+    fn confirm_and_unlock(&self, txn: TxnId) -> MaybeReady<Result<()>> {
+        self.unlock_all(txn);
+        MaybeReady::ready(Ok(()))
+    }
+
     /// Writes that take more bytes of memory than this are to be staged before their commit.
     fn whole_commit_bytes(&self) -> usize {
         usize::MAX

@@ -47,7 +47,9 @@ pub use coordinator::{Coordinator, Limits};
 pub use fresh::{FreshBuilder, FreshRows};
 pub use kv::{Committed, Isolation, LockMode, ReadScope, Shards, Span, TxnId, WaitPolicy};
 pub use layout::Layout;
-pub use lock_table::{Acquire, ListedLock, LockLimits, LockTable, Queue, Ticket, Waiting};
+pub use lock_table::{
+    Acquire, CarriedLocks, ListedLock, LockLimits, LockTable, Queue, Ticket, Waiting,
+};
 pub use merge::OWN_WRITE;
 pub use overlay::Overlay;
 pub use part::{Part, PartOptions, Unpacked};

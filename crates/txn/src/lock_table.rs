@@ -57,8 +57,9 @@
 //!
 //! It knows no clock, so deadlines (`lock_timeout`) are its caller's, by [`LockTable::cancel`].
 //! It survives no crash: a transaction whose lease holder dies loses its locks and its writes,
-//! which were only buffered.
+//! which were only buffered. A lease that is handed over takes them along (`carrying`).
 
+mod carrying;
 mod cycles;
 mod holds;
 mod queues;
@@ -68,6 +69,7 @@ mod spans;
 use crate::kv::{self, LockMode, TxnId};
 use crate::runs::Runs;
 use crate::{advisory, deadlock};
+pub use carrying::CarriedLocks;
 use cycles::Edge;
 pub(crate) use cycles::gives_way;
 pub use queues::{ListedLock, Queue, Waiting};
@@ -403,6 +405,12 @@ impl LockTable {
         escalated.filter_map(move |(txn, spans)| Some((*txn, spans.mode(first, Some(last))?)))
     }
 
+    /// Of a key without an entry: whether a span of another session is in the way.
+    fn is_spanned(&self, txn: TxnId, key: &[u8], mode: LockMode) -> bool {
+        let blocks = |(other, held): Lock| !other.is_relative_of(txn) && held.conflicts_with(mode);
+        key::is_row_lock(key) && self.spanning(key, key).any(blocks)
+    }
+
     /// Makes it if there is none; the caller adds a holder or a waiter.
     fn entry(&mut self, key: &[u8]) -> (Key, &mut Entry) {
         let (shared, spanning) = match self.keys.get_key_value(key) {
@@ -574,12 +582,8 @@ impl LockTable {
                 set_mode(entry, txn, mode);
                 return Ok(true);
             }
-        } else if key::is_row_lock(key) {
-            let blocks =
-                |(other, held): Lock| !other.is_relative_of(txn) && held.conflicts_with(mode);
-            if self.spanning(key, key).any(blocks) {
-                return Ok(false);
-            }
+        } else if self.is_spanned(txn, key, mode) {
+            return Ok(false);
         }
         if key::is_row_lock(key)
             && let Some(spans) = self.escalate(txn, 1)

@@ -241,6 +241,20 @@ impl<W> Sequencer<W> {
         self.older.since = at.max(self.older.since);
     }
 
+    /// No commit above this, open or done, counts against SERIALIZABLE transactions.
+    pub fn serial_since(&self) -> Timestamp {
+        let tail = self.commits.iter().rev().find(|it| is_serial(it.isolation));
+        let newest = tail
+            .map(|it| it.at)
+            .or(self.older.commits.back().map(|it| it.0));
+        newest.unwrap_or_default().max(self.older.since)
+    }
+
+    /// Of one that is new: [`Sequencer::serial_since`] of the one whose commits it follows without a gap.
+    pub fn set_serial_since(&mut self, at: Timestamp) {
+        self.older.since = at.min(self.older.since);
+    }
+
     /// The commit is applied. Returns who can be acknowledged now, in timestamp order.
     pub fn complete(&mut self, at: Timestamp) -> Vec<(Timestamp, W)> {
         if let Some(commit) = self.open_commit(at) {

@@ -24,7 +24,7 @@ pub const PROMISE: Duration = Duration::from_millis(500);
 
 /// A lease: the term in which its holder leads the shard's group, and how often that leader had to confirm
 /// it after its support was interrupted. Locks live in the holder's memory, so they are worth nothing under the lease of
-/// another term.
+/// another term, unless they were carried there and claimed ([`ShardServer::claim`]).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LeaseId {
     /// In whose group the leader of this term was elected: the shard's own, or that of the one that it was split off from in
@@ -114,6 +114,14 @@ pub struct InheritRequest {
     pub pool: TxnId,
     pub locked_under: LeaseId,
     pub heirs: Vec<Heir>,
+}
+
+/// Transactions whose locks of the lease `from` stand under `to`: see [`ShardServer::claim`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Claimed {
+    pub from: LeaseId,
+    pub to: LeaseId,
+    pub transactions: Vec<TxnId>,
 }
 
 /// A member of a pool, and its keys.
@@ -357,6 +365,20 @@ pub trait ShardServer: Send + Sync {
     fn inherit(&self, _shard: ShardId, _request: InheritRequest) -> Answer<Timestamp> {
         not_here()
     }
+
+    /// `live`, ascending, are all transactions of the gateway that have asked the shard for locks. They keep those that came with its
+    /// lease; those of the gateway's other transactions are released. `None`: none came. It may be repeated.
+    fn claim(
+        &self,
+        _shard: ShardId,
+        _gateway: StoreId,
+        _live: &[TxnId],
+    ) -> Answer<Option<Claimed>> {
+        MaybeReady::ready(Ok(None))
+    }
+
+    /// Tells another node that its gateway has locks to claim at this one.
+    fn remind(&self, _shard: ShardId) {}
 
     /// What this store's own replica of the shard says who has one. Others know by their calls only.
     fn descriptor(&self, _shard: ShardId) -> Option<ShardDescriptor> {

@@ -534,12 +534,7 @@ impl Transaction {
             return MaybeReady::ready(Err(Error::internal("the transaction has ended already")));
         }
         if self.buffer.writes().is_empty() {
-            let at = self.snapshot.unwrap_or(Timestamp::ZERO);
-            self.rollback();
-            return MaybeReady::ready(Ok(Committed {
-                at,
-                catalog_before: Timestamp::ZERO,
-            }));
+            return self.commit_without_writes();
         }
         let mut request = CommitRequest {
             txn: self.id,

@@ -6,6 +6,7 @@
 use super::births::{Changed, changed};
 use super::outcomes::{States, write_over};
 use super::{LogWriter, Outcome};
+use crate::claims::Claims;
 use crate::member::{Effect, Member};
 use crate::replica_record::{Presence, ReplicaRecord};
 use consensus::Position;
@@ -265,7 +266,16 @@ impl LogWriter {
             }
             let clock = &self.clock;
             let (liveness, ends) = (&self.liveness, &mut self.lease_ends);
+            let was_left = member.left.is_some();
             let proposed = member.update_lease(liveness, ends, clock);
+            if was_left && member.left.is_none() {
+                let claims = Claims {
+                    replica: Arc::clone(&member.replica),
+                    term: member.group.term(),
+                    patience: self.options.patience,
+                };
+                claims.start(&self.registry, &self.env);
+            }
             let leader = member.leader_store();
             member.replica.set_leader(leader);
             if let Some(leader) = leader

@@ -5,7 +5,7 @@
 //! stores. The rows stay where they are.
 
 use super::LogWriter;
-use crate::member::{Birth, Effect, Union};
+use crate::member::{Birth, Effect, Left, Union};
 use crate::replica_record::{Presence, ReplicaRecord};
 use consensus::{GroupId, HardState, LogStore, ReplicaId};
 use shard::provisional;
@@ -227,6 +227,10 @@ impl LogWriter {
         opened.map_err(|error| storage::Error::Corrupt(error.to_string()))?;
         if let Some(member) = self.members.get_mut(&shard) {
             if let Some(left) = left {
+                let handover = left
+                    .handover_for_split()
+                    .filter(|it| leads && it.lease.term == birth.term);
+                member.left = handover.map(Left::by_split);
                 left.size.split(&birth.right.start, &member.replica.size);
                 left.load.split(&birth.right.start, &member.replica.load);
             }

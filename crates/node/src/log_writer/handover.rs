@@ -32,7 +32,7 @@ impl LogWriter {
         };
         let damaged = member.record.presence == Presence::Damaged;
         let unfit = self.fitness != Fitness::Fit && now >= member.hand_over_after;
-        let leads = member.group.is_leader() && !member.group.is_transferring();
+        let leads = member.group.is_leader() && !member.is_handing_over();
         if !leads || !(damaged || unfit) {
             return;
         }
@@ -57,7 +57,7 @@ impl LogWriter {
         let to = able[member.handovers % able.len()];
         member.handovers += 1;
         member.hand_over_after = now + UNFIT_PAUSE.as_nanos() as u64;
-        member.hand_over_to(to);
+        member.begin_handover(to, |txn| self.registry.gateway_of(txn));
         self.touched.insert(shard);
     }
 }

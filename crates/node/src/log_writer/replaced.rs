@@ -153,6 +153,7 @@ pub(super) fn makes_room(command: &Command, engine: &dyn Engine) -> bool {
         | Command::Freeze(_)
         | Command::Thaw(_)
         | Command::Absorb(_)
+        | Command::Handover(_)
         | Command::Renounce(_) => true,
     }
 }

@@ -122,7 +122,7 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Between regions leases move whenever a table is made, while its migration goes on. So a handover waits for a moment without locks.
+    /// Between regions leases move whenever a table is made, while its migration goes on. So a handover waits for a moment without locks that it would lose.
     fn plan_transfer(&mut self, shard: ShardId, to: StoreId) {
         let is_spread = self.registry.is_spread();
         let patience = LOCKS_PATIENCE_NANOS * u64::from(is_spread);
@@ -138,7 +138,8 @@ impl LogWriter {
         if let Some(member) = self.members.get_mut(&shard)
             && let Some((to, latest_nanos)) = member.transfer_to
             && !member.replica.ends_standing_leases()
-            && (self.env.clock.monotonic_nanos() >= latest_nanos || !member.replica.has_locks())
+            && (self.env.clock.monotonic_nanos() >= latest_nanos
+                || member.replica.holders_at_risk().is_empty())
         {
             member.transfer_to = None;
             self.transfer(shard, to);
@@ -161,7 +162,7 @@ impl LogWriter {
             return;
         }
         self.touched.insert(shard);
-        member.hand_over_to(ReplicaId(target.id));
+        member.begin_handover(ReplicaId(target.id), |txn| self.registry.gateway_of(txn));
     }
 
     fn change_members(

@@ -251,6 +251,11 @@ impl Manager {
     /// Hands all leases to other stores, where there are any.
     pub(crate) async fn give_up_leases(&self) {
         self.draining.store(true, Ordering::Relaxed);
+        self.hand_leases_over().await;
+    }
+
+    /// The same of a store that may get them back.
+    pub(crate) async fn hand_leases_over(&self) {
         let replicas = self.report(0).await.replicas.into_iter();
         let leading = replicas.filter(|replica| replica.leads);
         let handed = stream::iter(leading).map(|replica| self.hand_over(replica));

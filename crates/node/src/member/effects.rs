@@ -1,6 +1,6 @@
 //! Committed entries, decoded: what a replica has to apply.
 
-use super::Member;
+use super::{Left, Member};
 use bytes::Bytes;
 use consensus::{LogEntry, Membership, Position, ReplicaId};
 use shard::{
@@ -129,6 +129,7 @@ impl Member {
     ) -> Result<()> {
         let position = entry.position;
         self.committed_to = Some(position);
+        self.follow_handover(position);
         let mut own = None;
         // Terms never fall along a log, so no entry of an earlier one can follow this.
         while let Some((proposed, _)) = self.proposed.front()
@@ -155,6 +156,11 @@ impl Member {
                 Some(command) => command,
                 None => Command::decode(&entry.data)?,
             };
+            if let Command::Handover(handover) = command {
+                // It has no effect on the shard.
+                self.left = Some(Left::new(*handover, position));
+                return Ok(());
+            }
             Self::effect_of(command, entry.data, position)?
         };
         self.has_urgent_news |= effect.deferred_work().is_none();
@@ -185,6 +191,7 @@ impl Member {
             Command::Renounce(generation) => Effect::Renounce(generation),
             Command::Clear(clear) => Effect::Clear(clear),
             Command::Hold(hold) => Effect::Hold(Box::new(hold), record),
+            Command::Handover(_) => unreachable!("it is taken aside"),
             Command::Absorb(absorb) => {
                 let union = Union::read(*absorb)
                     .ok_or_else(|| Error::corrupt("a merge in a shard's log is damaged"))?;

@@ -10,6 +10,7 @@ use shard::{Command, CommitName, Proposal};
 use sharding::ShardId;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
+use txn::TxnId;
 use txn::node_clock::NodeClock;
 use txn::shard_server::LeaseId;
 use types::{StoreId, Timestamp};
@@ -35,6 +36,8 @@ pub(crate) struct Ground {
     /// Another replica was asked to take over. Whether it did is not known, so there is no lease in this
     /// term any more.
     pub(crate) given_away: bool,
+    /// That replica, while what was sequenced before is still on its way into the log, with the handover's entry at its end.
+    successor: Option<ReplicaId>,
     /// At the last look there was no other voter.
     was_alone: bool,
     bound: BTreeMap<StoreId, Bound>,
@@ -137,6 +140,7 @@ impl Member {
                     granted: false,
                     // A handover may begin in the turn of the election.
                     given_away: self.group.is_transferring(),
+                    successor: None,
                     was_alone: alone,
                     bound: supporters
                         .map(|(store, spell)| (store, Bound { spell, beyond }))
@@ -197,18 +201,40 @@ impl Member {
             self.replica.extend(end);
             ground.granted = true;
         } else if self.group.log().applied().position.index >= ground.index {
-            self.replica.grant(lease, self.commit_ts, clock.now(), end);
+            let handover = self.take_handover(term);
+            (self.replica).grant_after(handover, lease, self.commit_ts, clock.now(), end);
             ground.granted = true;
         }
         self.ground = Some(ground);
         proposed
     }
 
+    /// Ends the lease so that its locks are carried, if they can be. The other replica is asked once their entry is in the log.
+    pub(crate) fn begin_handover(&mut self, to: ReplicaId, gateway_of: impl Fn(TxnId) -> StoreId) {
+        let is_held = |it: &Ground| it.granted && !it.given_away;
+        match &mut self.ground {
+            Some(ground)
+                if ground.successor.is_some()
+                    || is_held(ground) && self.replica.hand_over(gateway_of) =>
+            {
+                (ground.given_away, ground.successor) = (true, Some(to));
+            }
+            _ => self.hand_over_to(to),
+        }
+    }
+
+    /// That entry is in the log.
+    pub(crate) fn go_on_with_handover(&mut self) {
+        if let Some(to) = self.ground.as_ref().and_then(|it| it.successor) {
+            self.hand_over_to(to);
+        }
+    }
+
     /// Asks another replica to take over. From now on nothing is read or committed here in this term, whatever becomes of it.
     /// What is in flight is finished by the successor.
     pub(crate) fn hand_over_to(&mut self, to: ReplicaId) {
         if let Some(ground) = &mut self.ground {
-            ground.given_away = true;
+            (ground.given_away, ground.successor) = (true, None);
         }
         self.replica.revoke();
         self.group.transfer_leader(to);
@@ -266,7 +292,7 @@ impl Member {
         );
         let stands = self.ground.as_ref().is_some_and(|ground| {
             let is_held = ground.granted && self.confirmed == lease.confirmed;
-            !ground.given_away
+            (!ground.given_away || ground.successor.is_some())
                 && ground.term == self.group.term()
                 && ground.term == lease.term
                 && (is_held || is_part)

@@ -272,7 +272,7 @@ async fn a_build_survives_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leases_wait_for_a_transaction_that_is_open_while_nodes_join() {
+async fn a_transaction_stays_open_while_nodes_join_and_take_its_leases() {
     let folder = tempfile::tempdir().expect("a folder");
     let first = start(&folder.path().join("1"), "127.0.0.1:0", "");
     let (writer, operator) = (first.connect().await, first.connect().await);
@@ -287,13 +287,14 @@ async fn leases_wait_for_a_transaction_that_is_open_while_nodes_join() {
 
     let join = rpc_of(&first);
     let _others = ["2", "3"].map(|name| start(&folder.path().join(name), "127.0.0.1:0", &join));
-    let put_off =
-        "SELECT least(count(*), 1) FROM phantom.moves WHERE state LIKE '%transactions were short%'";
-    until(&operator, put_off, 1).await;
-    writer.batch_execute("COMMIT").await.expect("its locks");
-
     let holders = "SELECT count(DISTINCT node) FROM phantom.leases";
     until(&operator, holders, 3).await;
+    for id in 0..6 {
+        let twice = format!("SET lock_timeout = 20; INSERT INTO t VALUES ({id})");
+        let refused = operator.batch_execute(&twice).await;
+        assert_eq!(state(&refused.expect_err("it is locked")), "55P03");
+    }
+    writer.batch_execute("COMMIT").await.expect("its locks");
     assert_eq!(number(&operator, "SELECT count(*) FROM t").await, 6);
 }
 

@@ -201,12 +201,7 @@ impl Hold {
         let mut out = vec![HOLD];
         self.name.put(&mut out);
         put_bytes(&mut out, &self.record);
-        put_varint(&mut out, self.locks.len() as u64);
-        for (key, mode) in &self.locks {
-            put_bytes(&mut out, key);
-            let place = MODES.iter().position(|known| known == mode);
-            out.push(place.expect("all modes are listed") as u8);
-        }
+        put_locks(&mut out, &self.locks);
         out
     }
 
@@ -214,11 +209,24 @@ impl Hold {
         Some(Hold {
             name: CommitName::read(reader)?,
             record: reader.bytes()?,
-            locks: (0..reader.varint()?)
-                .map(|_| Some((reader.bytes()?, *MODES.get(usize::from(reader.u8()?))?)))
-                .collect::<Option<_>>()?,
+            locks: read_locks(reader)?,
         })
     }
+}
+
+pub(super) fn put_locks(out: &mut Vec<u8>, locks: &[(Bytes, LockMode)]) {
+    put_varint(out, locks.len() as u64);
+    for (key, mode) in locks {
+        put_bytes(out, key);
+        let place = MODES.iter().position(|known| known == mode);
+        out.push(place.expect("all modes are listed") as u8);
+    }
+}
+
+pub(super) fn read_locks(reader: &mut Reader) -> Option<Vec<(Bytes, LockMode)>> {
+    (0..reader.varint()?)
+        .map(|_| Some((reader.bytes()?, *MODES.get(usize::from(reader.u8()?))?)))
+        .collect()
 }
 
 fn put_shards(out: &mut Vec<u8>, shards: &[(Bytes, Bytes)]) {

@@ -164,6 +164,34 @@ fn hold() -> impl Strategy<Value = Command> {
     })
 }
 
+fn handover() -> impl Strategy<Value = Command> {
+    use proptest::collection::vec;
+    let lock = (bytes(40), proptest::sample::select(MODES.to_vec()));
+    let batch = vec(bytes(40), 1..3).prop_map(Into::into);
+    let holder = (name(), any::<u64>(), vec(lock, 0..3), vec(batch, 0..3));
+    let holder = holder.prop_map(|(name, gateway, single, batches)| super::LockHolder {
+        txn: txn::TxnId(name.0),
+        gateway: types::StoreId(gateway),
+        locks: txn::CarriedLocks { single, batches },
+    });
+    let parts = (any::<[u64; 4]>(), vec(name(), 0..3), vec(holder, 0..3));
+    parts.prop_map(
+        |([group, term, confirmed, since], lower_prepares, holders)| {
+            let group = sharding::ShardId(group);
+            Command::Handover(Box::new(super::Handover {
+                lease: txn::shard_server::LeaseId {
+                    group,
+                    term,
+                    confirmed,
+                },
+                serial_since: Timestamp(since),
+                lower_prepares,
+                holders,
+            }))
+        },
+    )
+}
+
 fn command() -> impl Strategy<Value = Command> {
     prop_oneof![
         commit(20, 300),
@@ -181,6 +209,7 @@ fn command() -> impl Strategy<Value = Command> {
         absorb(),
         clear(),
         hold(),
+        handover(),
     ]
 }
 
@@ -205,7 +234,7 @@ proptest! {
 
     #[test]
     fn random_bytes_never_panic(
-        kind in 0..20u8,
+        kind in 0..22u8,
         mut raw in proptest::collection::vec(any::<u8>(), 0..64),
     ) {
         let _ = Command::decode(&Bytes::from(raw.clone()));

@@ -76,6 +76,7 @@ impl LocalShards {
             let left = deadline.saturating_sub(self.clock.monotonic_nanos());
             let timeout = self.clock.sleep(Duration::from_nanos(left));
             if let Either::Right(_) = select(wait, timeout).await {
+                locks.leave();
                 return Err(Failure::Refused(Refusal::NotLeaseHolder { hint: None }));
             }
             // It may be waiting for many parts of a large transaction, one after the other.
@@ -89,7 +90,7 @@ impl LocalShards {
                 }
                 Ok(Submitted::Wait(again, same)) => (wait, request) = (again, same),
                 // The gateway sends it once more, under the same locks, or releases them.
-                Err(failure @ Failure::Refused(Refusal::Late | Refusal::Mismatch { .. })) => {
+                Err(failure @ Failure::Refused(_)) => {
                     locks.leave();
                     return Err(failure);
                 }

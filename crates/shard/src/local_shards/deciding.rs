@@ -2,8 +2,7 @@
 
 use super::committing::VALIDATION_ATTEMPTS;
 use super::{LocalShards, holder_is_unknown};
-use crate::prepared::Until;
-use crate::replica::{Replica, Told, Unfinished, lease_moved};
+use crate::replica::{Replica, Told, Unfinished};
 use sharding::ShardId;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,9 +10,9 @@ use storage::mvcc;
 use txn::TxnId;
 use txn::conflict::{Other, not_serializable, somewhere_in};
 use txn::kv::{Key, Span};
-use txn::shard_server::{Answer, ConfirmRequest, Failure, Fate, Granted, LeaseId, PROMISE};
+use txn::shard_server::{Answer, ConfirmRequest, Failure, Fate, PROMISE};
 use types::env::computed;
-use types::{MaybeReady, Result, Timestamp};
+use types::{MaybeReady, Timestamp};
 
 enum Promise {
     Until(Timestamp),
@@ -54,11 +53,11 @@ impl LocalShards {
         replica: &Replica,
         request: &ConfirmRequest,
         checked: Timestamp,
-    ) -> std::result::Result<Promise, Failure> {
+    ) -> Result<Promise, Failure> {
         if let Some(lease) = request.locked_under
             && !self.stands(replica, request.txn, lease)?
         {
-            return Err(lease_moved().into());
+            return Err(replica.lacks_lease(lease));
         }
         let now = self.time.peek();
         let until = now
@@ -83,7 +82,7 @@ impl LocalShards {
         replica: &Replica,
         spans: &[Span],
         read_at: Timestamp,
-    ) -> std::result::Result<(), Failure> {
+    ) -> Result<(), Failure> {
         let snapshot = self.engine.snapshot();
         for span in spans {
             let changed = mvcc::span_changed_since(&*snapshot, &span.start, &span.end, read_at);
@@ -163,7 +162,7 @@ impl LocalShards {
         txn: TxnId,
         key: &Key,
         refuse: bool,
-    ) -> std::result::Result<Told<Fate>, Failure> {
+    ) -> Result<Told<Fate>, Failure> {
         let replica = self.replica(shard)?;
         self.holds_now(&replica)?;
         // Before, so that nothing is refused in vain, and after, as a split may have come between.
@@ -171,28 +170,6 @@ impl LocalShards {
         let told = replica.inquire(txn, refuse)?;
         self.check_key(&replica, key)?;
         Ok(told)
-    }
-
-    /// A lock on a key that may be written by a transaction whose locks are gone and whose outcome is open. NOWAIT and
-    /// SKIP LOCKED wait for that, too: its client may have been told already that it is committed.
-    pub(super) fn lock_decided(
-        &self,
-        replica: Arc<Replica>,
-        lease: LeaseId,
-        key: Key,
-        locked: MaybeReady<Result<bool>>,
-    ) -> Answer<Granted> {
-        MaybeReady::pending(async move {
-            let granted = locked.await?;
-            if granted {
-                while let Some(outcome) =
-                    replica.await_outcome(&key, None, Timestamp::MAX, Until::Readable)
-                {
-                    outcome.await.map_err(|_| holder_is_unknown())?;
-                }
-            }
-            Ok(Granted { granted, lease })
-        })
     }
 
     /// Transactions over several shards that have waited here for their outcome for `patience`, or for being forgotten for a

@@ -1,6 +1,6 @@
 //! The way of a commit through its replica: it is validated and queued, and answered once it is applied, refused or given up.
 
-use super::errors::{lease_moved, no_quorum, unknown_outcome};
+use super::errors::{no_quorum, unknown_outcome};
 use super::merging::merged_meanwhile;
 use super::{Body, Checked, Committer, Replica, Request, State, Submit};
 use crate::command::{Command, Commit, CommitName, Prepare};
@@ -51,8 +51,8 @@ impl Replica {
         if self.holds_two_shares(&request) {
             return Err(merged_meanwhile().into());
         }
-        if locked_under.is_some_and(|under| !lease.keeps_locks_of(under)) {
-            return Err(lease_moved().into());
+        if let Some(under) = locked_under.filter(|under| !lease.keeps_locks_of(*under)) {
+            return Err(self.lacks_lease(under));
         }
         if locked_under.is_some() {
             let wholes = self.split_under(request.txn);

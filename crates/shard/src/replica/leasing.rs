@@ -9,6 +9,7 @@
 
 use super::errors::lease_moved;
 use super::{Offers, Replica, State};
+use crate::command::Handover;
 use crate::lease_end::LeaseEnd;
 use crate::table_changes::TableChanges;
 use parking_lot::MutexGuard;
@@ -50,6 +51,21 @@ impl Replica {
 
     /// A lease begins: all that was ever acknowledged is applied, and `start` is above it. No applied commit is above `written`.
     pub fn grant(&self, lease: LeaseId, written: Timestamp, start: Timestamp, end: LeaseEnd) {
+        self.grant_after(None, lease, written, start, end);
+    }
+
+    /// The same, with what the lease before has left if it ended with a handover.
+    pub fn grant_after(
+        &self,
+        mut handover: Option<Handover>,
+        lease: LeaseId,
+        written: Timestamp,
+        start: Timestamp,
+        end: LeaseEnd,
+    ) {
+        if let Some(handover) = &mut handover {
+            self.take_locks(handover, lease);
+        }
         let mut state = self.state.lock();
         // Then nothing is or will be committed between the two, so rows that were read under earlier leases can be kept.
         let is_settled = state.sequencer.in_flight() == 0
@@ -64,6 +80,9 @@ impl Replica {
         state.is_new = false;
         state.lease = Some(lease);
         state.sequencer = Sequencer::new(start);
+        if let Some(handover) = &handover {
+            state.take_levels(handover);
+        }
         state.table_changes = TableChanges::new(if is_settled { written } else { start });
         state.written = Default::default();
         state.catalog_at = Timestamp::ZERO;
@@ -112,6 +131,14 @@ impl Replica {
     }
 
     fn end_lease(&self) -> MutexGuard<'_, State> {
+        self.end_lease_with(|_| ()).0
+    }
+
+    /// `look` sees the state at the last moment of the lease.
+    pub(super) fn end_lease_with<T>(
+        &self,
+        look: impl FnOnce(&State) -> T,
+    ) -> (MutexGuard<'_, State>, T) {
         self.lease_end.store(Arc::default());
         self.stop_reading();
         // Whoever holds the next lease gives only timestamps above what was promised under this one.
@@ -119,6 +146,7 @@ impl Replica {
             .time
             .observe(Timestamp(self.promised.swap(0, Ordering::SeqCst)));
         let mut state = self.state.lock();
+        let seen = look(&state);
         state.prepared.leave_waiting();
         state.end_waits();
         self.note_frozen(&state);
@@ -129,7 +157,7 @@ impl Replica {
             // Who waits for the commits below asks somebody else.
             state.readers.clear();
         }
-        state
+        (state, seen)
     }
 
     /// Whether the lease was interrupted not long ago, and may be confirmed yet.

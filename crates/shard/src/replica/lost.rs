@@ -32,6 +32,8 @@ impl Replica {
                 Command::Absorb(_) => self.absorb_failed(error),
                 // They are proposed again for as long as their cause lasts.
                 Command::Abandon(_) | Command::Thaw(_) | Command::Renounce(_) => {}
+                // The leader steps down when its successor does not come.
+                Command::Handover(_) => {}
             }
         }
         self.refuse(&commits, error, now_nanos);

@@ -1,4 +1,5 @@
-//! A moment without locks on a busy shard, in which its lease can move or it can be split at no transaction's cost.
+//! A moment in which a busy shard can be split, or its lease can move, at no transaction's cost: one without locks, or without
+//! those that a handover cannot carry (`carrying.rs`).
 //!
 //! Such a moment does not come by itself where transactions overlap. So during a *lull* a transaction that has no lock in the shard
 //! gets none: it is refused as it would be in the middle of a handover, and its gateway asks again until somebody answers. Those
@@ -34,8 +35,13 @@ impl Lull {
     /// How long a change that is made in any case waits for the next holder to end.
     pub const BRIEF: Duration = Duration::from_millis(100);
 
-    /// Returns once no transaction has locks in the shard, or none of those that have has ended within `patience`.
-    pub async fn begin(replica: Arc<Replica>, clock: &dyn Clock, patience: Duration) -> Lull {
+    /// Returns once there are no `awaited` transactions in the shard, or none of them has ended within `patience`.
+    pub async fn begin(
+        replica: Arc<Replica>,
+        awaited: fn(&Replica) -> Vec<TxnId>,
+        clock: &dyn Clock,
+        patience: Duration,
+    ) -> Lull {
         let nanos = |time: Duration| time.as_nanos() as u64;
         let mut progress_nanos = clock.monotonic_nanos();
         let until_nanos = progress_nanos + nanos(LONGEST);
@@ -44,11 +50,11 @@ impl Lull {
             replica,
             until_nanos,
         };
-        let mut holders = lull.replica.lock_holders();
+        let mut holders = awaited(&lull.replica);
         while !holders.is_empty() {
             clock.sleep(POLL).await;
             let now = clock.monotonic_nanos();
-            let before = std::mem::replace(&mut holders, lull.replica.lock_holders());
+            let before = std::mem::replace(&mut holders, awaited(&lull.replica));
             if holders != before {
                 progress_nanos = now;
             }
@@ -72,6 +78,9 @@ impl Drop for Lull {
 impl Replica {
     /// Whether the transaction is to ask again for a lock.
     pub(crate) fn keeps_out(&self, txn: TxnId, clock: &dyn Clock) -> bool {
+        if self.is_unclaimed(txn) {
+            return true;
+        }
         let until_nanos = self.lull_nanos.load(Ordering::SeqCst);
         if until_nanos == 0 || clock.monotonic_nanos() >= until_nanos {
             return false;
@@ -81,14 +90,14 @@ impl Replica {
         self.shared.locks.is_newcomer(txn, start, end) && !self.split_holders().contains(&txn)
     }
 
-    /// Whether a transaction has locks in the shard, which it would lose with the lease.
+    /// Whether a transaction has locks in the shard.
     pub fn has_locks(&self) -> bool {
         let descriptor = self.descriptor();
         let (start, end) = (&descriptor.start, descriptor.end.as_deref());
         self.shared.locks.has_any(start, end)
     }
 
-    /// The transactions that would fail if the lease moved now. Ascending.
+    /// The transactions that depend on this lease. Ascending.
     pub fn lock_holders(&self) -> Vec<TxnId> {
         let shard = self.descriptor();
         let mut holders = (self.shared.locks).holders(&shard.start, shard.end.as_deref());

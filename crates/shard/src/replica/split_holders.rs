@@ -18,11 +18,13 @@ use txn::kv::TxnId;
 pub(super) type SplitHolders = Vec<(TxnId, Arc<ShardDescriptor>)>;
 
 impl Replica {
-    /// The transaction has asked for a lock in this shard, which was `before` when the key was checked.
-    pub(crate) fn note_if_split(&self, txn: TxnId, before: &Arc<ShardDescriptor>) {
-        if self.descriptor.load().end != before.end {
+    /// The transaction has asked for a lock in this shard, which was `before` when the key was checked. Whether it was split since.
+    pub(crate) fn note_if_split(&self, txn: TxnId, before: &Arc<ShardDescriptor>) -> bool {
+        let is_split = self.descriptor.load().end != before.end;
+        if is_split {
             self.note_split([txn], before);
         }
+        is_split
     }
 
     pub(super) fn note_split(

@@ -10,8 +10,9 @@
 //! timestamp above that moment; if it would be, the shards are asked again. Whoever is granted a conflicting lock later has
 //! seen a later time, and so has every shard that it reads or writes: it finds this commit, or keeps it from being made.
 //!
-//! # Splits
+//! # Splits and handovers
 //! Locks go along with a split, so a commit that is refused for its keys is planned again by the newer map, under the same locks.
+//! They go along with a lease that is handed over, too: a commit or a question that the former holder refuses follows them (`claims`).
 //!
 //! # Unknown outcomes
 //! If the connection to the lease holder breaks after the request may have arrived, the shard is asked what became of the commit,
@@ -43,7 +44,7 @@ use types::trace::carried;
 use types::{Error, MaybeReady, Result, SqlState, StoreId, Timestamp};
 
 /// How often a commit is sent again that came after the promises had ended. Over a slow link a large one always would.
-const LATE_ATTEMPTS: usize = 32;
+pub(super) const LATE_ATTEMPTS: usize = 32;
 
 /// Locks are gone without the transaction's doing.
 pub(super) fn locks_lost(detail: impl Into<String>) -> Error {
@@ -127,25 +128,62 @@ impl Shared {
         asked: Asked,
         answer: Answer<Committed>,
         request: CommitRequest,
-        touches: Touches,
+        mut touches: Touches,
     ) -> Result<Committed> {
         let failure = match answer.await {
             Ok(committed) => return Ok(committed),
             Err(failure) => failure,
         };
-        if failure == Failure::Refused(Refusal::Late) || self.learns_of_split(&failure, &asked) {
-            self.touched.put_back(request.txn, touches.clone());
-            return self.commit_as_task(request, touches).await;
+        if !matches!(failure, Failure::Refused(_)) {
+            return Err(final_error(failure, asked.shard.id));
         }
-        if let Failure::Refused(_) = failure {
-            self.local.unlock_all(request.txn);
-            self.learn_from(failure.clone(), &asked, &mut Search::new(self.patience))?;
-            // Without locks another store may be asked.
-            if touches.iter().all(|touch| touch.lease.is_none()) {
-                return self.commit_as_task(request, Touches::new()).await;
+        // Nothing was done, and it goes on as any other.
+        self.touched.put_back(request.txn, touches.clone());
+        let (lease, mut search) = (
+            touches.iter().find_map(|it| it.lease),
+            Search::new(self.patience),
+        );
+        let next = self.after_refusal(
+            request.txn,
+            failure,
+            (&asked, lease),
+            &mut touches,
+            &mut search,
+        );
+        match next.await {
+            Ok(()) => self.commit_as_task(request, touches).await,
+            Err(error) => {
+                self.unlock_all(request.txn);
+                Err(error)
             }
         }
-        Err(final_error(failure, asked.shard.id))
+    }
+
+    /// Takes in what a failure teaches after which nothing was done. An error: the locks in the shard are lost.
+    async fn after_refusal(
+        self: &Arc<Self>,
+        txn: TxnId,
+        failure: Failure,
+        (asked, lease): (&Asked, Option<LeaseId>),
+        touches: &mut Touches,
+        search: &mut Search,
+    ) -> Result<()> {
+        if failure == Failure::Refused(Refusal::Late) || self.learns_of_split(&failure, asked) {
+            return Ok(());
+        }
+        let shard = asked.shard.id;
+        let Some(lease) = lease else {
+            return self.learn_from(failure, asked, search);
+        };
+        let to = self.follow_locks(txn, (shard, lease), &failure).await;
+        let to = to.ok_or_else(|| final_error(failure, shard))?;
+        let mut carried = touches.iter_mut().filter(|it| it.is_under(shard, lease));
+        // After a split the gateway may take the shard for one in which it has locks.
+        let touch = carried
+            .next()
+            .ok_or_else(|| final_error(lease_moved(), shard))?;
+        *touch = touch.at(to);
+        Ok(())
     }
 
     /// Whether a shard has refused keys that were its own, and the map now has other borders there.
@@ -156,10 +194,11 @@ impl Shared {
         self.learn(newer);
         let router = self.router.load();
         let now = router.route(&asked.shard.start).shard;
-        self.follows_splits() && now.id == asked.shard.id && now.generation > asked.shard.generation
+        self.is_finalized() && now.id == asked.shard.id && now.generation > asked.shard.generation
     }
 
-    pub(super) fn follows_splits(&self) -> bool {
+    /// Whether no node runs release 0.1.
+    pub(super) fn is_finalized(&self) -> bool {
         !self.may_meet_0_1.load(Ordering::Relaxed)
     }
 
@@ -172,7 +211,7 @@ impl Shared {
         let shared = Arc::clone(self);
         let task = async move {
             let txn = request.txn;
-            let (outcome, owner) = shared.commit_somewhere(request, &touches).await;
+            let (outcome, owner) = shared.commit_somewhere(request, touches).await;
             let is_unknown = matches!(&outcome, Err(error) if error.state == SqlState::STATEMENT_COMPLETION_UNKNOWN);
             if !is_unknown {
                 shared.release(txn, owner);
@@ -197,13 +236,13 @@ impl Shared {
     async fn commit_somewhere(
         self: &Arc<Self>,
         request: CommitRequest,
-        touches: &Touches,
+        mut touches: Touches,
     ) -> (Result<Committed>, Option<StoreId>) {
         let (mut search, mut late) = (Search::new(self.patience), 0);
         loop {
-            let attempt = match self.attempt(&request, touches, &mut search).await {
+            let attempt = match self.attempt(&request, &touches, &mut search).await {
                 Ok(Some(attempt)) => attempt,
-                Ok(None) => return (self.commit_over_shards(request, touches).await, None),
+                Ok(None) => return (self.commit_over_shards(request, &touches).await, None),
                 Err(error) => return (Err(error), None),
             };
             let store = attempt.asked.store;
@@ -231,12 +270,10 @@ impl Shared {
                 Err(failure @ Failure::Refused(Refusal::Late)) => {
                     return (Err(final_error(failure, attempt.asked.shard.id)), None);
                 }
-                Err(failure) if self.learns_of_split(&failure, &attempt.asked) => {}
-                Err(failure) if attempt.lease.is_some() => {
-                    return (Err(final_error(failure, attempt.asked.shard.id)), None);
-                }
                 Err(failure) => {
-                    if let Err(error) = self.learn_from(failure, &attempt.asked, &mut search) {
+                    let (txn, asked) = (request.txn, (&attempt.asked, attempt.lease));
+                    let next = self.after_refusal(txn, failure, asked, &mut touches, &mut search);
+                    if let Err(error) = next.await {
                         return (Err(error), None);
                     }
                 }
@@ -320,37 +357,44 @@ impl Shared {
     }
 
     /// Up to when the locks in other shards stand, and those in pools.
-    pub(super) async fn confirm(&self, txn: TxnId, elsewhere: &Elsewhere) -> Result<Timestamp> {
+    pub(super) async fn confirm(
+        self: &Arc<Self>,
+        txn: TxnId,
+        elsewhere: &Elsewhere,
+    ) -> Result<Timestamp> {
         let own = self.confirm_locks(txn, elsewhere);
         let (own, pooled) = futures::join!(own, self.confirm_pools(txn));
         Ok(own?.min(pooled?))
     }
 
     pub(super) async fn confirm_locks(
-        &self,
+        self: &Arc<Self>,
         txn: TxnId,
         elsewhere: &Elsewhere,
     ) -> Result<Timestamp> {
         let ask = |(touch, lease): &(Touch, LeaseId)| {
-            let request = ConfirmRequest {
-                txn,
-                locked_under: Some(*lease),
-                ..ConfirmRequest::default()
-            };
-            self.server(touch.store).confirm(touch.shard, request)
+            self.confirm_at(txn, touch.at((touch.store, *lease)))
         };
         let answers = join_all(elsewhere.iter().map(ask)).await;
-        let mut until = Timestamp::MAX;
-        for ((touch, _), answer) in elsewhere.iter().zip(answers) {
-            match answer {
-                Ok(end) => until = until.min(end),
-                Err(Failure::Unreachable(_)) => {
-                    return Err(final_error(Failure::Unreachable(false), touch.shard));
-                }
-                Err(failure) => return Err(final_error(failure, touch.shard)),
-            }
+        (answers.into_iter()).try_fold(Timestamp::MAX, |until, end| Ok(until.min(end?)))
+    }
+
+    async fn confirm_at(self: &Arc<Self>, txn: TxnId, mut touch: Touch) -> Result<Timestamp> {
+        loop {
+            let request = ConfirmRequest {
+                txn,
+                locked_under: touch.lease,
+                ..ConfirmRequest::default()
+            };
+            let failure = match self.server(touch.store).confirm(touch.shard, request).await {
+                Ok(until) => return Ok(until),
+                // Whether it was carried out says nothing about the commit.
+                Err(Failure::Unreachable(_)) => Failure::Unreachable(false),
+                Err(failure) => failure,
+            };
+            let followed = self.follow_touch(txn, touch, &failure).await;
+            touch = followed.ok_or_else(|| final_error(failure, touch.shard))?;
         }
-        Ok(until)
     }
 }
 

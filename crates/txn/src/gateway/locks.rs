@@ -1,16 +1,20 @@
 //! Locks: asked of the lease holder, remembered here.
 
 use super::asking::{Asked, Shared, Target};
-use super::commit::locks_lost;
+use super::commit::{locks, locks_lost};
 use super::opening::ended;
 use super::touched::{LeaseMoved, Reach, Touch, stores};
 use crate::kv::{Key, LockMode, TxnId, WaitPolicy};
-use crate::shard_server::{Answer, Failure, Granted, LeaseId, ShardServer};
+use crate::shard_server::{Answer, Failure, Granted, LeaseId, Refusal, ShardServer};
+use futures::FutureExt;
 use sharding::ShardId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::time::Duration;
 use types::{MaybeReady, Result, StoreId};
+
+/// A refusal that takes longer than any round trip comes from a queue.
+const QUEUED: Duration = Duration::from_secs(1);
 
 /// A lock request, of one key or of fresh ones.
 #[derive(Clone)]
@@ -31,6 +35,15 @@ impl Wanted {
             Wanted::Key(key, mode, policy) => server.lock(shard, gateway, txn, key, *mode, *policy),
             Wanted::Fresh(keys) => server.lock_fresh(shard, gateway, txn, keys),
         }
+    }
+}
+
+/// Releases the locks of a transaction when it is dropped.
+struct Ending(Arc<Shared>, TxnId);
+
+impl Drop for Ending {
+    fn drop(&mut self) {
+        self.0.unlock_all(self.1);
     }
 }
 
@@ -156,8 +169,8 @@ impl Shared {
         wanted: Wanted,
         begun: Option<(Asked, Answer<Granted>)>,
     ) -> Result<bool> {
-        let begun = begun.map(|(asked, answer)| (asked.clone(), with(asked, answer)));
-        let ask = {
+        let mut begun = begun.map(|(asked, answer)| (asked.clone(), self.answered(asked, answer)));
+        let mut ask = {
             let shared = Arc::clone(&self);
             move |server: &dyn ShardServer, asked: &Asked| {
                 shared.note_asked(txn, touch_of(asked));
@@ -170,14 +183,18 @@ impl Shared {
                         granted: false,
                         lease: LeaseId::default(),
                     };
-                    return with(asked.clone(), MaybeReady::ready(Ok(refused)));
+                    return MaybeReady::ready(Ok(Some((asked.clone(), refused))));
                 }
                 let answer = wanted.ask(server, shard, shared.store, txn);
-                with(asked.clone(), answer)
+                shared.answered(asked.clone(), answer)
             }
         };
-        let asking = Arc::clone(&self).ask(Target::At(key), begun, ask);
-        let (asked, granted) = asking.await?;
+        let (asked, granted) = loop {
+            let asking = Arc::clone(&self).ask(Target::At(key.clone()), begun.take(), &mut ask);
+            if let Some(answered) = asking.await? {
+                break answered;
+            }
+        };
         if !granted.granted {
             return Ok(false);
         }
@@ -193,6 +210,20 @@ impl Shared {
                 Err(ended())
             }
         }
+    }
+
+    /// `None`: it has long waited in a queue whose lease has moved then. The search for the next holder begins anew, with all of its patience.
+    fn answered(&self, asked: Asked, answer: Answer<Granted>) -> Answer<Option<(Asked, Granted)>> {
+        let clock = Arc::clone(&self.env.clock);
+        let queued_from = clock.monotonic_nanos() + QUEUED.as_nanos() as u64;
+        answer.map(move |granted| match granted {
+            Err(Failure::Refused(Refusal::NotLeaseHolder { .. }))
+                if clock.monotonic_nanos() >= queued_from =>
+            {
+                Ok(None)
+            }
+            granted => Ok(Some((asked, granted?))),
+        })
     }
 
     /// Whatever becomes of the request, the store must hear of the transaction's end.
@@ -234,9 +265,8 @@ impl Shared {
 
     /// Each store at which it has locks passes over the keys of the others.
     pub(super) fn weaken(&self, txn: TxnId, keys: &[Key], mode: LockMode) {
-        let is_understood = !self.may_meet_0_1.load(Ordering::Relaxed);
         for store in stores(&self.touched.of(txn)) {
-            if is_understood || store == self.store {
+            if self.is_finalized() || store == self.store {
                 self.server(store).weaken(txn, keys, mode);
             }
         }
@@ -244,6 +274,20 @@ impl Shared {
 
     pub(super) fn unlock_all(&self, txn: TxnId) {
         self.release(txn, None);
+    }
+
+    /// Those that a pool holds keep nothing out but definitions, and are not asked for.
+    pub(super) fn confirm_and_unlock(self: &Arc<Self>, txn: TxnId) -> MaybeReady<Result<()>> {
+        let held = locks(&self.router.load(), &self.touched.of(txn));
+        let ending = Ending(Arc::clone(self), txn);
+        let mut confirmed = Box::pin(async move {
+            let ending = ending;
+            ending.0.confirm_locks(txn, &held).await.map(drop)
+        });
+        match (&mut confirmed).now_or_never() {
+            Some(confirmed) => MaybeReady::ready(confirmed),
+            None => MaybeReady::Pending(confirmed),
+        }
     }
 
     /// The transaction has ended. `owner`: the store that releases by itself what it had when the commit came.
@@ -260,10 +304,6 @@ impl Shared {
             }
         }
     }
-}
-
-fn with(asked: Asked, answer: Answer<Granted>) -> Answer<(Asked, Granted)> {
-    answer.map(move |granted| Ok((asked, granted?)))
 }
 
 /// Where nothing is granted yet.

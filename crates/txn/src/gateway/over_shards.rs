@@ -37,7 +37,7 @@
 //! [`ShardServer::confirm`]: crate::shard_server::ShardServer::confirm
 
 use super::asking::{Asked, Shared, Target};
-use super::commit::{final_error, locks_lost, unknown_outcome};
+use super::commit::{Elsewhere, LATE_ATTEMPTS, final_error, locks_lost, unknown_outcome};
 use super::locks::touch_of;
 use super::search::Search;
 use super::touched::Touches;
@@ -116,7 +116,7 @@ impl Shared {
                 reads_promised,
                 participants: Some(participants.clone()),
             };
-            self.prepare(request, share.locked)
+            self.prepare(request, share.locked, &elsewhere)
         });
         let prepared = {
             let prepares = pin!(join_all(prepares));
@@ -231,9 +231,10 @@ impl Shared {
     async fn prepare(
         self: &Arc<Self>,
         mut request: CommitRequest,
-        locked: Option<(StoreId, LeaseId)>,
+        mut locked: Option<(StoreId, LeaseId)>,
+        elsewhere: &Elsewhere,
     ) -> Result<Prepared> {
-        let (mut search, mut lowest) = (Search::new(self.patience), Timestamp::MAX);
+        let (mut search, mut lowest, mut late) = (Search::new(self.patience), Timestamp::MAX, 0);
         loop {
             let (first, last) = request.ends().expect("a share has keys");
             let asked = match locked {
@@ -242,7 +243,7 @@ impl Shared {
             };
             let (piece, rest) = match asked.shard.holds(first) {
                 true => (request.copy(), None),
-                false if self.follows_splits() => {
+                false if self.is_finalized() => {
                     let mut rest = request.copy();
                     (rest.split_off(&asked.shard.start)?, Some(rest))
                 }
@@ -265,13 +266,24 @@ impl Shared {
                     }
                 }
                 Err(failure) if self.learns_of_split(&failure, &asked) => {}
+                // Reads cannot be promised again: their shards would take the other shares for another transaction's.
+                Err(Failure::Refused(Refusal::Late))
+                    if !request.reads_promised && late < LATE_ATTEMPTS && self.is_finalized() =>
+                {
+                    late += 1;
+                    request.not_after = self.confirm(request.txn, elsewhere).await?;
+                }
                 Err(failure @ (Failure::Unreachable(true) | Failure::Refused(Refusal::Late))) => {
                     return Err(final_error(failure, asked.shard.id));
                 }
-                Err(failure) if locked.is_some() => {
-                    return Err(final_error(failure, asked.shard.id));
-                }
-                Err(failure) => self.learn_from(failure, &asked, &mut search)?,
+                Err(failure) => match lease {
+                    Some(lease) => {
+                        let shard = asked.shard.id;
+                        let to = self.follow_locks(request.txn, (shard, lease), &failure);
+                        locked = Some(to.await.ok_or_else(|| final_error(failure, shard))?);
+                    }
+                    None => self.learn_from(failure, &asked, &mut search)?,
+                },
             }
         }
     }
@@ -473,7 +485,7 @@ fn shares(
     writes: Vec<(Key, Option<Value>)>,
     staged: Vec<Staged>,
     touches: &Touches,
-) -> Result<(Vec<Share>, super::commit::Elsewhere)> {
+) -> Result<(Vec<Share>, Elsewhere)> {
     let mut shares: Vec<Share> = Vec::new();
     let mut shards = Vec::new();
     for share in staged {
@@ -507,7 +519,7 @@ fn shares(
             }
         }
     }
-    let mut elsewhere = super::commit::Elsewhere::new();
+    let mut elsewhere = Elsewhere::new();
     for (touch, lease) in super::commit::locks(router, touches) {
         match shards.iter().position(|shard| shard.id == touch.shard) {
             None => elsewhere.push((touch, lease)),

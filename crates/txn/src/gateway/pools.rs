@@ -378,7 +378,7 @@ impl Shared {
     }
 
     /// Has the transaction hold under its own name all that pools hold for it.
-    pub(super) async fn inherit(&self, txn: TxnId) -> Result<()> {
+    pub(super) async fn inherit(self: &Arc<Self>, txn: TxnId) -> Result<()> {
         for (pool, _) in self.pools.of(txn)? {
             self.inherit_from(pool, Some(txn)).await;
         }
@@ -386,11 +386,17 @@ impl Shared {
     }
 
     /// Afterwards this member, or else each, has left the pool or is committing.
-    async fn inherit_from(&self, name: TxnId, only: Option<TxnId>) {
+    async fn inherit_from(self: &Arc<Self>, name: TxnId, only: Option<TxnId>) {
         let gives_up_nanos = self.env.clock.monotonic_nanos() + nanos(PATIENCE);
         while let Some((touch, heirs)) = self.heirs(name, only) {
             let names = Vec::from_iter(heirs.iter().map(|(txn, _)| *txn));
             let answer = self.ask_to_inherit(name, touch, heirs).await;
+            if let Err(failure) = &answer
+                && let Some(carried) = self.follow_touch(name, touch, failure).await
+            {
+                self.pools.with_pool(name, |pool| pool.touch = carried);
+                continue;
+            }
             let may_repeat = matches!(answer, Err(Failure::Unreachable(_)))
                 && self.env.clock.monotonic_nanos() < gives_up_nanos;
             if !may_repeat {
@@ -441,7 +447,7 @@ impl Shared {
     }
 
     /// Up to when the locks stand that pools hold for a transaction that is committing.
-    pub(super) async fn confirm_pools(&self, txn: TxnId) -> Result<Timestamp> {
+    pub(super) async fn confirm_pools(self: &Arc<Self>, txn: TxnId) -> Result<Timestamp> {
         let mut until = Timestamp::MAX;
         for (name, mut promised) in self.pools.of(txn)? {
             if promised < self.node.now().plus_millis(PROMISE.as_millis() as u64 / 2) {

@@ -3,8 +3,9 @@
 //! Locks live in the memory of a lease holder: under the lease of another term they are gone. So for each transaction the
 //! stores are remembered that were asked for locks (all must be told of its end), and the lease of each
 //! shard that granted some (a commit is only as good as all of them). A lease is forgotten when all its locks are given back: its
-//! store no longer knows of the transaction, and lets it move without waiting.
+//! store no longer knows of the transaction, and lets it move without waiting. It is replaced when its locks are carried to the next one.
 
+use crate::advisory::is_name_of_locks;
 use crate::kv::{Key, TxnId};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
@@ -29,6 +30,59 @@ pub(super) struct Touch {
     pub(super) lease: Option<LeaseId>,
     /// Of the locks that were granted. After a split, shards beyond it have none of them.
     pub(super) reach: Reach,
+}
+
+impl Touch {
+    /// The same locks where they were carried to.
+    pub(super) fn at(self, (store, lease): (StoreId, LeaseId)) -> Touch {
+        let lease = Some(lease);
+        Touch {
+            store,
+            lease,
+            ..self
+        }
+    }
+
+    pub(super) fn is_under(&self, shard: ShardId, lease: LeaseId) -> bool {
+        self.shard == shard && self.lease.is_some_and(|own| own.keeps_locks_of(lease))
+    }
+}
+
+/// A transaction's locks in a shard have gone from one lease to the next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Carried {
+    pub(super) shard: ShardId,
+    pub(super) from: LeaseId,
+    pub(super) to: (StoreId, LeaseId),
+}
+
+/// Of one transaction.
+#[derive(Default)]
+struct Known {
+    touches: Touches,
+    /// A grant of the former lease may arrive after the claim, and a commit has a copy of the touches.
+    carried: Vec<Carried>,
+}
+
+impl Known {
+    fn carried(&self, shard: ShardId, lease: LeaseId) -> Option<(StoreId, LeaseId)> {
+        let next = |lease: LeaseId| {
+            let is_it = |it: &&Carried| it.shard == shard && it.from.keeps_locks_of(lease);
+            self.carried.iter().find(is_it).map(|it| it.to)
+        };
+        std::iter::successors(next(lease), |(_, lease)| next(*lease)).last()
+    }
+
+    /// Where the locks of a touch are now.
+    fn follow(&self, touch: Touch) -> Touch {
+        let carried = touch.lease.and_then(|it| self.carried(touch.shard, it));
+        carried.map_or(touch, |to| touch.at(to))
+    }
+
+    fn note(&mut self, touch: Touch) -> Result<(), LeaseMoved> {
+        let touch = self.follow(touch);
+        note(&mut self.touches, touch)
+    }
 }
 
 /// Bytes of a key that a [`Reach`] keeps: its table, its index, and a number.
@@ -86,7 +140,7 @@ pub(super) struct LeaseMoved;
 
 /// See the module.
 pub(super) struct Touched {
-    parts: Box<[Mutex<FxHashMap<TxnId, Touches>>]>,
+    parts: Box<[Mutex<FxHashMap<TxnId, Known>>]>,
 }
 
 impl Default for Touched {
@@ -98,24 +152,77 @@ impl Default for Touched {
 }
 
 impl Touched {
-    fn part(&self, txn: TxnId) -> &Mutex<FxHashMap<TxnId, Touches>> {
+    fn part(&self, txn: TxnId) -> &Mutex<FxHashMap<TxnId, Known>> {
         // Transactions of a gateway are numbered.
         &self.parts[txn.0 as usize % PARTS]
     }
 
     pub(super) fn note(&self, txn: TxnId, touch: Touch) -> Result<(), LeaseMoved> {
-        note(self.part(txn).lock().entry(txn).or_default(), touch)
+        self.part(txn).lock().entry(txn).or_default().note(touch)
     }
 
     /// The same of a transaction that has touches already. `None`: it has ended.
     pub(super) fn note_if_live(&self, txn: TxnId, touch: Touch) -> Option<Result<(), LeaseMoved>> {
-        Some(note(self.part(txn).lock().get_mut(&txn)?, touch))
+        Some(self.part(txn).lock().get_mut(&txn)?.note(touch))
+    }
+
+    /// All transactions that have asked the shard for other than advisory locks, ascending. From now on `store` must hear of their end, too.
+    pub(super) fn ask_again_at(&self, store: StoreId, shard: ShardId) -> Vec<TxnId> {
+        let (mut asking, lease) = (Vec::new(), None);
+        for part in &self.parts {
+            for (txn, Known { touches, .. }) in part.lock().iter_mut() {
+                let touch = touches.iter().find(|it| it.shard == shard).copied();
+                if let Some(touch) = touch.filter(|_| !is_name_of_locks(*txn)) {
+                    remember(
+                        touches,
+                        Touch {
+                            store,
+                            lease,
+                            ..touch
+                        },
+                    );
+                    asking.push(*txn);
+                }
+            }
+        }
+        asking.sort_unstable();
+        asking
+    }
+
+    pub(super) fn note_carried(&self, txn: TxnId, carried: Carried) {
+        let mut part = self.part(txn).lock();
+        let Some(known) = part.get_mut(&txn) else {
+            return;
+        };
+        if known.carried(carried.shard, carried.from).is_none() {
+            known.carried.push(carried);
+        }
+        let is_carried = |it: &Touch| it.is_under(carried.shard, carried.from);
+        if let Some(place) = known.touches.iter().position(is_carried) {
+            let followed = known.follow(known.touches[place]);
+            known.touches[place].lease = None;
+            remember(&mut known.touches, followed);
+        }
+    }
+
+    /// Where its locks of this lease are now, if they were carried and claimed.
+    pub(super) fn carried(
+        &self,
+        txn: TxnId,
+        shard: ShardId,
+        lease: LeaseId,
+    ) -> Option<(StoreId, LeaseId)> {
+        self.part(txn).lock().get(&txn)?.carried(shard, lease)
     }
 
     /// See [`crate::kv::Shards::holds_only`]. The stores must still hear of its end.
     pub(super) fn forget_unused_leases(&self, txn: TxnId, kept: &[Key]) {
         let mut part = self.part(txn).lock();
-        for touch in part.get_mut(&txn).into_iter().flatten() {
+        for touch in part
+            .get_mut(&txn)
+            .into_iter()
+            .flat_map(|it| &mut it.touches)
+        {
             if !kept.iter().any(|key| touch.reach.may_hold(key)) {
                 touch.lease = None;
             }
@@ -123,24 +230,31 @@ impl Touched {
     }
 
     pub(super) fn of(&self, txn: TxnId) -> Touches {
-        self.part(txn).lock().get(&txn).cloned().unwrap_or_default()
+        let part = self.part(txn).lock();
+        part.get(&txn)
+            .map(|it| it.touches.clone())
+            .unwrap_or_default()
     }
 
     /// The transaction has ended.
     pub(super) fn take(&self, txn: TxnId) -> Touches {
-        self.part(txn).lock().remove(&txn).unwrap_or_default()
+        let known = self.part(txn).lock().remove(&txn);
+        known.unwrap_or_default().touches
     }
 
     /// It has not ended after all.
     pub(super) fn put_back(&self, txn: TxnId, touches: Touches) {
-        self.part(txn).lock().insert(txn, touches);
+        let carried = Vec::new();
+        self.part(txn)
+            .lock()
+            .insert(txn, Known { touches, carried });
     }
 
     /// All transactions with touches, by store.
     pub(super) fn live(&self) -> BTreeMap<StoreId, Vec<TxnId>> {
         let mut live: BTreeMap<StoreId, Vec<TxnId>> = BTreeMap::new();
         for part in &self.parts {
-            for (txn, touches) in part.lock().iter() {
+            for (txn, Known { touches, .. }) in part.lock().iter() {
                 for store in stores(touches) {
                     live.entry(store).or_default().push(*txn);
                 }
@@ -272,6 +386,31 @@ mod tests {
         ];
         let known = spans.map(|(span_since, term)| note(span_since, term));
         assert_eq!(known, [1, 2, 2, 2, 1]);
+    }
+
+    #[test]
+    fn locks_that_were_carried_are_followed_also_by_a_grant_that_comes_late() {
+        let (touched, txn) = (Touched::default(), TxnId(5));
+        let lease = |term| touch(0, 0, Some(term)).lease.expect("it has one");
+        touched.note(txn, touch(1, 1, Some(3))).expect("granted");
+        touched.note(txn, touch(1, 2, Some(3))).expect("split off");
+        // The answers of two claims have overtaken each other.
+        for (store, term) in [(3, 5), (2, 4)] {
+            assert_eq!(touched.ask_again_at(StoreId(store), ShardId(1)), [txn]);
+            let carried = Carried {
+                shard: ShardId(1),
+                from: lease(term - 1),
+                to: (StoreId(store), lease(term)),
+            };
+            touched.note_carried(txn, carried);
+        }
+        touched
+            .note(txn, touch(1, 1, Some(3)))
+            .expect("it was carried");
+        let mut granted = touched.of(txn).to_vec();
+        granted.retain(|it| it.lease.is_some());
+        assert_eq!(granted, [touch(1, 2, Some(3)), touch(3, 1, Some(5))]);
+        assert_eq!(touched.note(txn, touch(1, 1, Some(6))), Err(LeaseMoved));
     }
 
     #[test]

@@ -90,6 +90,10 @@ impl Holders {
         self.0.get(&txn).is_some_and(|holder| holder.forgotten > 0)
     }
 
+    pub(super) fn may_hold_locks(&self, txn: TxnId) -> bool {
+        self.0.get(&txn).is_some_and(|holder| !holder.is_expelled)
+    }
+
     pub(super) fn is_expelled(&self, txn: TxnId) -> bool {
         self.0.get(&txn).is_some_and(|holder| holder.is_expelled)
     }

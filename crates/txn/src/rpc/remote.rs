@@ -15,7 +15,7 @@ use crate::near::{Announcement, Closing, FollowRequest, NearRequest};
 use crate::node_clock::NodeClock;
 use crate::part::Part;
 use crate::shard_server::{
-    Answer, ConfirmRequest, Failure, Fate, Granted, InheritRequest, LeaseId, LockedRows,
+    Answer, Claimed, ConfirmRequest, Failure, Fate, Granted, InheritRequest, LeaseId, LockedRows,
     OpenAnswer, OpenRequest, SentCommit, ShardServer,
 };
 use crate::two_phase::HoldRequest;
@@ -492,6 +492,21 @@ impl ShardServer for RemoteShards {
             },
             timestamp,
         )
+    }
+
+    fn claim(&self, shard: ShardId, _gateway: StoreId, live: &[TxnId]) -> Answer<Option<Claimed>> {
+        let (call, live) = (self.next_call(), live.to_vec());
+        self.ask(
+            &Request::Claim { call, shard, live },
+            |response| match response {
+                Response::Claimed(claimed) => Some(claimed),
+                _ => None,
+            },
+        )
+    }
+
+    fn remind(&self, shard: ShardId) {
+        self.tell(&Notice::Remind { shard });
     }
 
     fn advance(&self, shard: ShardId, txn: TxnId, span: &(Key, Key), at: Timestamp) -> Answer<()> {

@@ -33,7 +33,7 @@ use parking_lot::{Mutex, RwLock};
 use rustc_hash::{FxHashMap, FxHashSet};
 use sharding::ShardId;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use types::env::{BoxFuture, Clock, Spawn};
 use types::{Error, MaybeReady, SqlState, StoreId, Timestamp};
@@ -57,6 +57,8 @@ pub struct Service {
     clock: Arc<dyn Clock>,
     spawn: Arc<dyn Spawn>,
     gateways: Mutex<BTreeMap<StoreId, Gateway>>,
+    /// This node's, for reminders.
+    own_gateway: OnceLock<Weak<crate::gateway::Gateway>>,
 }
 
 /// What another node's sessions have here.
@@ -90,7 +92,28 @@ impl Service {
             clock,
             spawn,
             gateways: Mutex::default(),
+            own_gateway: OnceLock::new(),
         })
+    }
+
+    /// Who takes the reminders of other stores. Set once.
+    pub fn pass_reminders_to(&self, gateway: &Arc<crate::gateway::Gateway>) {
+        // A second one is refused, as said.
+        let _ = self.own_gateway.set(Arc::downgrade(gateway));
+    }
+
+    /// As [`Service::connected`] was told last.
+    pub fn is_connected(&self, peer: StoreId) -> bool {
+        (self.gateways.lock().get(&peer)).is_some_and(|it| it.connected)
+    }
+
+    /// The other node whose transaction this is, if it may have locks here.
+    pub fn gateway_of(&self, txn: TxnId) -> Option<StoreId> {
+        let gateways = self.gateways.lock();
+        let own = gateways
+            .iter()
+            .find(|(_, it)| it.holders.may_hold_locks(txn));
+        own.map(|(store, _)| *store)
     }
 
     /// Answers a call of [`types::service::Part::Kv`], for [`types::env::Peer::call`]. Who may wait has
@@ -150,6 +173,11 @@ impl Service {
             }
             Some(Notice::Forget { shard, txn }) => self.shards.forget(shard, txn),
             Some(Notice::Sequenced { name, at }) => self.shards.sequenced(name, at),
+            Some(Notice::Remind { shard }) => {
+                if let Some(own) = self.own_gateway.get().and_then(Weak::upgrade) {
+                    own.claim(from, shard);
+                }
+            }
             Some(Notice::Leave { call }) => self.leave(from, call),
             None => tracing::warn!(store = %from, "a store sent a message that is none"),
         }
@@ -327,6 +355,14 @@ impl Service {
                     }
                 }
                 respond(shards.inherit(shard, request), Response::Timestamp)
+            }
+            Request::Claim {
+                call,
+                shard,
+                mut live,
+            } => {
+                live.retain(|txn| self.remember_keys(from, sent, *txn, call, []).is_ok());
+                respond(shards.claim(shard, from, &live), Response::Claimed)
             }
             Request::Advance {
                 shard,

@@ -1,10 +1,11 @@
 //! The locks of a transaction, as it has noted them: what it need not ask for again, and what a rollback to a savepoint restores.
 
 use super::{NOTE_BYTES, Transaction};
-use crate::kv::{Key, LockMode, WaitPolicy};
+use crate::kv::{Committed, Key, LockMode, WaitPolicy};
 use crate::savepoint::SavepointId;
 use std::collections::BTreeMap;
-use types::{MaybeReady, Result};
+use types::key::is_row_lock;
+use types::{MaybeReady, Result, Timestamp};
 
 /// The locks of a short transaction are noted without growing.
 const USUAL_LOCKS: usize = 14;
@@ -58,6 +59,24 @@ impl Transaction {
         answer
     }
 
+    /// A lock that keeps others out may be all that the transaction is for. So it fails as a writer does if that was lost.
+    pub(super) fn commit_without_writes(&mut self) -> MaybeReady<Result<Committed>> {
+        let committed = Committed {
+            at: self.snapshot.unwrap_or(Timestamp::ZERO),
+            catalog_before: Timestamp::ZERO,
+        };
+        let excludes =
+            |(key, note): (&Key, &Note)| note.asked > LockMode::KeyShare || is_row_lock(key);
+        if !self.locks.iter().any(excludes) {
+            self.rollback();
+            return MaybeReady::ready(Ok(committed));
+        }
+        let confirmed = self.shared.shards.confirm_and_unlock(self.id);
+        self.asked_for_locks = false;
+        self.rollback();
+        confirmed.map(move |confirmed| confirmed.map(|()| committed))
+    }
+
     /// Whether any lock of the key was asked for.
     pub fn has_asked(&self, key: &[u8]) -> bool {
         self.locks.contains_key(key)
@@ -84,7 +103,7 @@ impl Transaction {
                     before,
                 });
             }
-        } else if self.notes_rows || !types::key::is_row_lock(key) {
+        } else if self.notes_rows || !is_row_lock(key) {
             if self.lock_log.capacity() == 0 {
                 self.lock_log.reserve(USUAL_LOCKS);
                 self.locks.reserve(USUAL_LOCKS);

@@ -7,7 +7,7 @@ use crate::history::HistoryPage;
 use crate::kv::{Changes, Committed, Key, Opened, ScanPage, Value, Version};
 use crate::lock_table::Queue;
 use crate::near::Closing;
-use crate::shard_server::{Failure, Fate, Granted, LockedRows, OpenAnswer};
+use crate::shard_server::{Claimed, Failure, Fate, Granted, LockedRows, OpenAnswer};
 use bytes::Bytes;
 use types::Timestamp;
 use types::codec::{Reader, put_bytes, put_varint};
@@ -30,6 +30,7 @@ const CLOSING: u8 = 13;
 const HOLDS: u8 = 14;
 const FLAG: u8 = 15;
 const CHANGES: u8 = 16;
+const CLAIMED: u8 = 17;
 
 /// Bytes that a row of a page takes at least: two lengths and a timestamp.
 const LEAST_ROW: usize = 10;
@@ -63,6 +64,7 @@ pub enum Response {
     LockedRows(LockedRows),
     Waits(Vec<Queue>),
     Holds(Vec<(Key, Key)>),
+    Claimed(Option<Claimed>),
 }
 
 pub type Outcome = Result<Response, Failure>;
@@ -191,6 +193,14 @@ fn put_response(out: &mut Vec<u8>, response: &Response) {
             put_varint(out, holds.len() as u64);
             holds.iter().for_each(|hold| put_ends(out, hold));
         }
+        Response::Claimed(claimed) => {
+            out.push(CLAIMED);
+            put_option(out, claimed.as_ref(), |out, claimed| {
+                put_lease(out, claimed.from);
+                put_lease(out, claimed.to);
+                put_txns(out, &claimed.transactions);
+            });
+        }
         Response::Waits(queues) => {
             out.push(WAITS);
             put_varint(out, queues.len() as u64);
@@ -239,6 +249,13 @@ fn response(reader: &mut Reader) -> Option<Response> {
             rows: list(reader, 2, version)?,
         }),
         HOLDS => Response::Holds(list(reader, 2, ends)?),
+        CLAIMED => Response::Claimed(option(reader, |reader| {
+            Some(Claimed {
+                from: lease(reader)?,
+                to: lease(reader)?,
+                transactions: txns(reader)?,
+            })
+        })?),
         WAITS => Response::Waits(list(reader, LEAST_QUEUE, queue)?),
         _ => return None,
     })

@@ -54,6 +54,8 @@ const LOCK_ROWS: u8 = 0x3f;
 // All are taken, but a notice is never read as a request, nor the other way round.
 const WEAKEN: u8 = LOCK;
 const LET_PASS: u8 = FORGET;
+const CLAIM: u8 = UNLOCK;
+const REMIND: u8 = INHERIT;
 
 /// [`WaitPolicy`] with the time that is left in place of an instant of the asker's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -162,6 +164,12 @@ pub enum Request {
         shard: ShardId,
         request: InheritRequest,
     },
+    Claim {
+        /// As in [`Request::Lock`].
+        call: u64,
+        shard: ShardId,
+        live: Vec<TxnId>,
+    },
     Advance {
         shard: ShardId,
         txn: TxnId,
@@ -244,6 +252,7 @@ impl Request {
             | Request::LockRows { shard, .. } => ("shard.lock", Some(*shard)),
             Request::Confirm { shard, .. } => ("shard.confirm", Some(*shard)),
             Request::Inherit { shard, .. } => ("shard.inherit", Some(*shard)),
+            Request::Claim { shard, .. } => ("shard.claim", Some(*shard)),
             Request::Advance { shard, .. } => ("shard.advance", Some(*shard)),
             Request::Decide { shard, .. } => ("shard.decide", Some(*shard)),
             Request::Recall { shard, .. } => ("shard.recall", Some(*shard)),

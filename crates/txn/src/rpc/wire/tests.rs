@@ -221,6 +221,11 @@ fn request() -> impl Strategy<Value = Request> {
                     },
                 }
             ),
+        (any::<u64>(), shard(), vec(txn(), 0..3)).prop_map(|(call, shard, live)| Request::Claim {
+            call,
+            shard,
+            live
+        }),
         (shard(), txn(), bytes(), timestamp()).prop_map(|(shard, txn, key, at)| {
             let span = (key.clone(), key);
             Request::Advance {
@@ -358,6 +363,7 @@ fn notice() -> impl Strategy<Value = Notice> {
         (shard(), txn()).prop_map(|(shard, txn)| Notice::Forget { shard, txn }),
         any::<u64>().prop_map(|call| Notice::Leave { call }),
         (any::<u64>(), timestamp()).prop_map(|(name, at)| Notice::Sequenced { name, at }),
+        shard().prop_map(|shard| Notice::Remind { shard }),
     ]
 }
 
@@ -464,6 +470,15 @@ fn response() -> impl Strategy<Value = Response> {
             .prop_map(|(lease, rows)| Response::LockedRows(LockedRows { lease, rows })),
         vec(queue(), 0..3).prop_map(Response::Waits),
         vec((bytes(), bytes()), 0..3).prop_map(Response::Holds),
+        option::of((lease(), lease(), vec(txn(), 0..3))).prop_map(|claimed| {
+            Response::Claimed(claimed.map(|(from, to, transactions)| {
+                crate::shard_server::Claimed {
+                    from,
+                    to,
+                    transactions,
+                }
+            }))
+        }),
     ]
 }
 

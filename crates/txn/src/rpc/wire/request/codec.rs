@@ -5,10 +5,10 @@ use super::arguments::{
     put_open, put_patience, put_scan, scan,
 };
 use super::{
-    ADVANCE, ANNOUNCE, CHANGES, COMMIT, COMMIT_STAGED, CONFIRM, DECIDE, FOLLOW, GET, HISTORY, HOLD,
-    INHERIT, INQUIRE, IS_UNCHANGED, IS_UNWRITTEN, LET_PASS, LOCK, LOCK_FRESH, LOCK_ROWS,
-    NEAR_TIMESTAMP, NEWEST_VERSION, OPEN, READ_TIMESTAMP, RECALL, ROLL_CALL, Request, SCAN, STAGE,
-    WAITS,
+    ADVANCE, ANNOUNCE, CHANGES, CLAIM, COMMIT, COMMIT_STAGED, CONFIRM, DECIDE, FOLLOW, GET,
+    HISTORY, HOLD, INHERIT, INQUIRE, IS_UNCHANGED, IS_UNWRITTEN, LET_PASS, LOCK, LOCK_FRESH,
+    LOCK_ROWS, NEAR_TIMESTAMP, NEWEST_VERSION, OPEN, READ_TIMESTAMP, RECALL, ROLL_CALL, Request,
+    SCAN, STAGE, WAITS,
 };
 use crate::kv::{Key, Staged, TxnId, Value};
 use crate::part::Part;
@@ -55,6 +55,7 @@ fn kind(request: &Request) -> u8 {
         Request::LockFresh { .. } => LOCK_FRESH,
         Request::Confirm { .. } => CONFIRM,
         Request::Inherit { .. } => INHERIT,
+        Request::Claim { .. } => CLAIM,
         Request::Advance { .. } => ADVANCE,
         Request::Decide { .. } => DECIDE,
         Request::Recall { .. } => RECALL,
@@ -190,6 +191,11 @@ fn put_request(out: &mut Vec<u8>, request: &Request) {
                 put_txn(out, *heir);
                 put_keys(out, keys);
             }
+        }
+        Request::Claim { call, shard, live } => {
+            put_varint(out, *call);
+            put_varint(out, shard.0);
+            put_txns(out, live);
         }
         Request::Advance {
             shard,
@@ -369,6 +375,11 @@ fn read_request(reader: &mut Reader, kind: u8) -> Option<Request> {
                     Some((txn(reader)?, keys(reader)?))
                 })?,
             },
+        },
+        CLAIM => Request::Claim {
+            call: reader.varint()?,
+            shard: shard(reader)?,
+            live: txns(reader)?,
         },
         ADVANCE => Request::Advance {
             shard: shard(reader)?,

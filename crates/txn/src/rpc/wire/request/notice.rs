@@ -1,6 +1,6 @@
 //! Messages that need no answer, and their bytes.
 
-use super::{FORGET, LEAVE, SEQUENCED, UNLOCK, UNLOCK_ALL, WEAKEN};
+use super::{FORGET, LEAVE, REMIND, SEQUENCED, UNLOCK, UNLOCK_ALL, WEAKEN};
 use crate::kv::{Key, LockMode, TxnId};
 use crate::rpc::wire::fields::*;
 use bytes::Bytes;
@@ -39,6 +39,8 @@ pub enum Notice {
     Leave { call: u64 },
     /// See [`crate::shard_server::ShardServer::sequenced`].
     Sequenced { name: u64, at: Timestamp },
+    /// From a store to a gateway: see [`crate::shard_server::ShardServer::remind`].
+    Remind { shard: ShardId },
 }
 
 pub fn encode_notice(notice: &Notice) -> Bytes {
@@ -84,6 +86,10 @@ pub fn encode_notice(notice: &Notice) -> Bytes {
             put_varint(&mut out, *name);
             put_timestamp(&mut out, *at);
         }
+        Notice::Remind { shard } => {
+            out.push(REMIND);
+            put_varint(&mut out, shard.0);
+        }
         Notice::Leave { call } => {
             out.push(LEAVE);
             put_varint(&mut out, *call);
@@ -120,6 +126,9 @@ pub fn decode_notice(frame: Bytes) -> Option<Notice> {
         SEQUENCED => Notice::Sequenced {
             name: reader.varint()?,
             at: timestamp(&mut reader)?,
+        },
+        REMIND => Notice::Remind {
+            shard: shard(&mut reader)?,
         },
         LEAVE => Notice::Leave {
             call: reader.varint()?,
