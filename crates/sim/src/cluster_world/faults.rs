@@ -34,6 +34,8 @@ pub enum Fault {
     },
     /// A clean shutdown and a start.
     Restart { node: NodeId },
+    /// A node hands its leases over, and goes on. Tests add these to the faults that are drawn.
+    HandOver { node: NodeId },
     /// SIGSTOP, then SIGCONT.
     Stop { node: NodeId, nanos: u64 },
     /// One write or sync, or one sync, takes so long.

@@ -60,6 +60,15 @@ impl World {
                 let begins = self.begin_shutdown(node);
                 self.count_if(begins, "clean restarts");
             }
+            Fault::HandOver { node } => {
+                let gateway = self.board.lock().gateways.get(&node).cloned();
+                if let Some(gateway) = gateway {
+                    let store = gateway.store;
+                    let work = async move { store.hand_leases_over().await };
+                    gateway.env.spawn.spawn("operator", Box::pin(work));
+                    self.count("handovers asked for");
+                }
+            }
             Fault::Stop { node, nanos } => {
                 if self.host(node).running.is_some() {
                     machines.stop(node, true);

@@ -195,6 +195,27 @@ fn whoever_waits_for_each_other_at_several_nodes_goes_on() {
     assert!(deadlocks > 0, "the world is empty");
 }
 
+/// Locks go from store to store all the time, beside the usual faults.
+#[test]
+fn leases_are_handed_over_while_things_go_wrong() {
+    for seed in 0..share_of(8) {
+        let mut dice = Dice::new(seed);
+        let mut faults = super::faults::draw(&mut dice, 3, 8 * SECOND);
+        for _ in 0..40 {
+            let node = NodeId(1 + dice.below(3) as u32);
+            faults.push((dice.below(8 * SECOND), Fault::HandOver { node }));
+        }
+        faults.sort_by_key(|(at, _)| *at);
+        let options = Options {
+            faults: Some(faults),
+            fault_nanos: 8 * SECOND,
+            ..options(3)
+        };
+        let report = run(seed, &options).unwrap_or_else(|violation| panic!("{violation}"));
+        assert!(report.effects["handovers asked for"] > 0);
+    }
+}
+
 /// Shards are split and merged at the same few keys all the time, while those who do it, hold their leases or have replicas are lost.
 #[test]
 fn shards_are_merged_while_nodes_are_lost() {
