@@ -119,6 +119,7 @@ pub(crate) use index::columns_needed;
 pub use index::{Rebuild, rebuild_indexes};
 pub use lock_order::LockOrder;
 pub use names::quote_ident;
+pub(crate) use routine::aggregate::running as running_aggregate;
 pub(crate) use routine::standard_body::{body_with_short_names, constraints_of_body};
 pub(crate) use rows::{IndexExpressions, is_empty_in};
 pub(crate) use sequence::regclass_constant;

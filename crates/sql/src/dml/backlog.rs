@@ -229,6 +229,11 @@ fn type_of(value: &Datum) -> Option<SqlType> {
             SqlType::Composite(own) if array.elements.iter().any(|it| differs(it, own)) => {
                 SqlType::Record
             }
+            // The row executor takes this type for all that share its Arrow type.
+            SqlType::Jsonb => match array.elements.iter().find_map(type_of) {
+                Some(SqlType::Composite(_)) => SqlType::Record,
+                found => found.unwrap_or(SqlType::Jsonb),
+            },
             other => other.clone(),
         })),
     })

@@ -151,6 +151,11 @@ impl ScalarFunction {
                 (self.evaluate)(ctx, arguments)
             });
         }
+        if self.volatility == Volatility::Stable
+            && let Some(later) = ctx.after_definitions()
+        {
+            return (self.evaluate)(&later, arguments);
+        }
         (self.evaluate)(ctx, arguments)
     }
 

@@ -476,7 +476,7 @@ pub(super) fn only_where(filter: &Expr, argument: Expr) -> Expr {
     null_unless(filter, argument)
 }
 
-fn null_unless(filter: &Expr, argument: Expr) -> Expr {
+pub(super) fn null_unless(filter: &Expr, argument: Expr) -> Expr {
     let branches = vec![(Box::new(filter.clone()), Box::new(argument))];
     Expr::Case(datafusion::logical_expr::Case::new(None, branches, None))
 }

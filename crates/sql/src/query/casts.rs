@@ -443,7 +443,7 @@ impl ScalarUDFImpl for CastUdf {
 }
 
 /// One value converted with PostgreSQL's rules. Names of objects are looked up in the statement's
-/// catalog.
+/// catalog, with what its routines have defined.
 pub fn cast_datum(
     value: &Datum,
     from: &SqlType,
@@ -457,6 +457,8 @@ pub fn cast_datum(
             .into_iter()
             .any(|it| are_read_for(it) || are_in_fields(it))
     };
+    let later = (context.queue.is_some() && has_names()).then(|| context.after_definitions());
+    let context = later.as_ref().and_then(Option::as_ref).unwrap_or(context);
     if let (Datum::Record(record), SqlType::Composite(row)) = (value, to)
         && record.row_type.is_anonymous()
         && has_names()

@@ -146,6 +146,7 @@ mod routine_overloads;
 pub(crate) mod routine_permission;
 pub(crate) mod routine_reads;
 pub(crate) mod row_order;
+pub(crate) mod running_aggregates;
 pub mod runtime;
 mod safeguards;
 mod sample;

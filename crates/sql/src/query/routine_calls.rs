@@ -172,7 +172,20 @@ impl Binder<'_> {
                 .planner
                 .catalog
                 .declared_type(aggregate.state, Some(&resolved.polymorphic))?;
-            self.collect_inputs(call, state, &mut resolved, site)?;
+            let row = row_of_arguments(call, &mut resolved)?;
+            if let Some(count) = self.running_count(call, site)? {
+                let inner = Site {
+                    windows: false,
+                    sets: false,
+                    ..*site
+                };
+                let row = self.expr(&row, &inner)?;
+                take_rows(&mut resolved, SqlType::array_of(row.ty.clone()), state);
+                return self.running_aggregate(resolved, row, count, site).map(Some);
+            }
+            let inputs = self.collect_inputs(call, row, site)?;
+            take_rows(&mut resolved, inputs.ty.clone(), state);
+            resolved.arguments = vec![inputs];
         } else if has_clauses || call.over.is_some() || call.filter.is_some() {
             return Err(Error::new(
                 SqlState::WRONG_OBJECT_TYPE,
@@ -276,27 +289,13 @@ impl Binder<'_> {
     fn collect_inputs(
         &mut self,
         call: &ast::Function,
-        state: SqlType,
-        resolved: &mut Resolved,
+        row: ast::Expr,
         site: &Site<'_>,
-    ) -> Result<()> {
-        let mut arguments = arguments_of(call).to_vec();
-        if resolved.callee.types.is_empty() {
-            // Its rows are only counted.
-            let counted = ast::FunctionArgExpr::Expr(ast::Expr::value(ast::Value::Boolean(true)));
-            arguments = vec![ast::FunctionArg::Unnamed(counted)];
-            resolved.callee.types = vec![SqlType::Bool];
-        }
+    ) -> Result<Typed> {
         let mut collecting = call.clone();
         collecting.name = vec![ast::Ident::new("pg_catalog"), ast::Ident::new("array_agg")].into();
         if let ast::FunctionArguments::List(list) = &mut collecting.args {
-            let texts = Vec::from_iter(arguments.iter().map(ToString::to_string));
-            let fields = ast::FunctionArgumentList {
-                duplicate_treatment: None,
-                args: arguments,
-                clauses: Vec::new(),
-            };
-            let row = with_arguments("ROW(NULL)", ast::FunctionArguments::List(fields))?;
+            let texts = Vec::from_iter(list.args.iter().map(ToString::to_string));
             for clause in &mut list.clauses {
                 // With DISTINCT the key has to be the argument. A row of one value sorts as that value does.
                 if let ast::FunctionArgumentClause::OrderBy(keys) = clause
@@ -310,14 +309,7 @@ impl Binder<'_> {
             }
             list.args = vec![ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(row))];
         }
-        let inputs = self.function(&collecting, site)?;
-        let fields = (1..)
-            .map(|number| format!("f{number}"))
-            .zip(resolved.callee.types.drain(..));
-        let input = SqlType::Composite(CompositeType::anonymous(fields.collect()));
-        resolved.callee.types = vec![inputs.ty.clone(), input, state];
-        resolved.arguments = vec![inputs];
-        Ok(())
+        self.function(&collecting, site)
     }
 
     /// The value of a function in FROM, and whether that is a set. `None`: the function is none of a user's.
@@ -562,6 +554,31 @@ pub(super) fn arguments_of(call: &ast::Function) -> &[ast::FunctionArg] {
         ast::FunctionArguments::List(list) => &list.args,
         _ => &[],
     }
+}
+
+/// The arguments of a call of an aggregate, as one row.
+fn row_of_arguments(call: &ast::Function, resolved: &mut Resolved) -> Result<ast::Expr> {
+    let mut args = arguments_of(call).to_vec();
+    if resolved.callee.types.is_empty() {
+        // Its rows are only counted.
+        let counted = ast::FunctionArgExpr::Expr(ast::Expr::value(ast::Value::Boolean(true)));
+        args = vec![ast::FunctionArg::Unnamed(counted)];
+        resolved.callee.types = vec![SqlType::Bool];
+    }
+    let fields = ast::FunctionArgumentList {
+        duplicate_treatment: None,
+        args,
+        clauses: Vec::new(),
+    };
+    with_arguments("ROW(NULL)", ast::FunctionArguments::List(fields))
+}
+
+/// Gives an aggregate the types of its routine's variables: all rows, one row, the state.
+fn take_rows(resolved: &mut Resolved, inputs: SqlType, state: SqlType) {
+    let fields = (1..).map(|number| format!("f{number}"));
+    let fields = fields.zip(resolved.callee.types.drain(..));
+    let input = SqlType::Composite(CompositeType::anonymous(fields.collect()));
+    resolved.callee.types = vec![inputs, input, state];
 }
 
 /// The call `form` with other arguments. Their text would lack the marks that say whose rights count, and the places of names.

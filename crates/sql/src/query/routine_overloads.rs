@@ -38,6 +38,7 @@ pub(super) const KEYWORDS: [&str; 15] = [
 ];
 
 /// A call whose routine is chosen.
+#[derive(Clone)]
 pub(super) struct Resolved {
     pub callee: Callee,
     pub polymorphic: Polymorphic,

@@ -8,6 +8,7 @@ use super::expressions::Site;
 use super::grouping::{above_groups, check_grouped};
 use super::ordering::{Ending, SortKey};
 use super::row_order;
+use super::running_aggregates::is_innermost_window;
 use super::scope::{Scope, Typed};
 use super::select_list::ChangeList;
 use super::subexpressions::{collect, named_columns, replace};
@@ -206,7 +207,7 @@ impl Binder<'_> {
             }
         }
         // Sets in the keys of windows make the rows that those work on.
-        let windows = loop {
+        let mut windows = loop {
             let windows = collect(all.iter(), |e| matches!(e, Expr::WindowFunction(_)));
             let sets = collect(windows.iter(), is_innermost_set);
             if sets.is_empty() {
@@ -223,11 +224,12 @@ impl Binder<'_> {
         if windows.iter().any(row_order::counts_rows_as_they_come) {
             plan = row_order::kept(plan, &self.qualifier("row#"))?;
         }
-        if !windows.is_empty() {
-            let (windows, map) = named_columns(windows);
+        // Those of users' aggregates have others in their arguments.
+        while !windows.is_empty() {
+            let (computed, map) = named_columns(collect(windows.iter(), is_innermost_window));
             let is_renamed = |window: &Expr| matches!(window, Expr::Alias(_));
-            let (renamed, windows): (Vec<_>, Vec<_>) = windows.into_iter().partition(is_renamed);
-            plan = LogicalPlanBuilder::window_plan(plan, windows).map_err(from_datafusion)?;
+            let (renamed, plain): (Vec<_>, Vec<_>) = computed.into_iter().partition(is_renamed);
+            plan = LogicalPlanBuilder::window_plan(plan, plain).map_err(from_datafusion)?;
             // That one takes no window under another name.
             for window in renamed {
                 plan = LogicalPlanBuilder::from(plan)
@@ -238,6 +240,7 @@ impl Binder<'_> {
             for expr in &mut all {
                 *expr = replace(expr.clone(), &map)?;
             }
+            windows = collect(all.iter(), |e| matches!(e, Expr::WindowFunction(_)));
         }
         if self.changes_built_in_settings {
             super::in_order::follow_settings(&mut all, &plan).map_err(from_datafusion)?;

@@ -5,7 +5,7 @@ use crate::access::Actor;
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{ObjectId, Table};
 use crate::catalog::routines::Trigger;
-use crate::context::{ReadView, StatementContext};
+use crate::context::{ReadView, SessionContext, StatementContext};
 use crate::direct::Scalar;
 use crate::transaction_ids::routines::IdFunction;
 use crate::waiting::settled;
@@ -123,6 +123,19 @@ impl StatementContext {
         defined
             .filter(|it| !Arc::ptr_eq(&it.catalog, &self.catalog))
             .map(look)
+    }
+
+    /// This context with those definitions, for functions that read the catalog. `None`: there are none.
+    pub fn after_definitions(&self) -> Option<StatementContext> {
+        let catalog = self.with_definitions(|defined| Arc::clone(&defined.catalog))?;
+        let session = Arc::new(SessionContext {
+            catalog,
+            ..SessionContext::clone(&self.session)
+        });
+        Some(StatementContext {
+            session,
+            ..self.clone()
+        })
     }
 
     /// Makes the statement's constant calls at this context's snapshot. Answers from an earlier one are forgotten.

@@ -243,6 +243,9 @@ pub enum WindowFunction {
     /// `lag` with -1, `lead` with 1.
     Shift(i64),
     Tile,
+    /// The two steps of `query::running_aggregates`.
+    Gather,
+    Deal,
     First,
     Last,
     Nth,
@@ -289,7 +292,7 @@ impl Window {
         use WindowFunction as F;
         match self.function {
             F::RowNumber | F::Rank | F::DenseRank | F::Shift(_) => Reach::Rows(0),
-            F::PercentRank | F::CumulativeDistribution | F::Tile => {
+            F::PercentRank | F::CumulativeDistribution | F::Tile | F::Gather | F::Deal => {
                 Reach::Rows(FrameEnd::UNBOUNDED)
             }
             F::First | F::Last | F::Nth | F::Aggregate(_) => match self.frame[1] {

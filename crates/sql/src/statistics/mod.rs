@@ -5,7 +5,7 @@
 //! Nodes read stored statistics again after [`RELOAD_MICROS`].
 //!
 //! A table that fits into one page is simply read when a plan is made. Of a larger one without statistics, that page stands
-//! in until they are there.
+//! in until they are there. Its rows are counted if they are the transaction's own, and few.
 
 mod changes;
 mod column;
@@ -266,7 +266,10 @@ async fn read(table: &Arc<Table>, ctx: &StatementContext) -> Result<(TableStatis
     }
     Ok(match store::read(&ctx.view.shards, table).await? {
         Some(stored) if stored.rows >= first.rows() => (stored, false),
-        _ => (first.statistics(UNKNOWN_ROWS), true),
+        _ => {
+            let rows = sample::own_rows(&first, &ctx.view).await?;
+            (first.statistics(rows.unwrap_or(UNKNOWN_ROWS)), true)
+        }
     })
 }
 

@@ -17,6 +17,9 @@ const WIDE_BYTES: usize = 256;
 /// What is read while a plan is made.
 const FIRST_ROWS: usize = 256;
 const FIRST_BYTES: usize = 256 << 10;
+/// What is counted then: a millisecond or two.
+const COUNTED_ROWS: usize = 10_000;
+const COUNTED_BYTES: usize = 2 << 20;
 
 pub struct Sample {
     codec: TableCodec,
@@ -55,6 +58,34 @@ pub async fn first_page(table: &Arc<Table>, view: &ReadView) -> Result<Sample> {
         }
     }
     Ok(sample)
+}
+
+/// How many rows a table has that the view's transaction has written to, where no analysis sees them. `None`: too many to count now.
+pub async fn own_rows(first: &Sample, view: &ReadView) -> Result<Option<f64>> {
+    let view = ReadView {
+        reads: None,
+        ..view.clone()
+    };
+    let spans = first.codec.spans(Access::Primary);
+    if !spans.iter().any(|span| view.has_own_writes(span)) {
+        return Ok(None);
+    }
+    let (mut rows, mut bytes) = (0, 0);
+    for span in spans {
+        let mut rest = Some(span);
+        while let Some(span) = rest {
+            let page = view
+                .scan(span.clone(), false, COUNTED_ROWS, COUNTED_BYTES)
+                .await?;
+            rows += page.rows.len();
+            bytes += page.rows.iter().map(|(_, row, _)| row.len()).sum::<usize>();
+            if rows >= COUNTED_ROWS || bytes >= COUNTED_BYTES {
+                return Ok(None);
+            }
+            rest = page.resume.map(|start| txn::Span { start, ..span });
+        }
+    }
+    Ok(Some(rows as f64))
 }
 
 pub async fn whole(table: &Arc<Table>, view: &ReadView, instance: &Instance) -> Result<Sample> {

@@ -69,33 +69,88 @@ pub(super) fn complete(
         ));
     }
     let finish = finish.map(|name| part(d, name, &[state])).transpose()?;
-    let fields: String = (1..=routine.parameters.len())
-        .map(|number| format!(", input.f{number}"))
-        .collect();
-    let start = initial.clone().map_or("NULL".into(), |text| {
-        syntax::string_constant(text).to_string()
-    });
-    let result = finish
-        .as_ref()
-        .map_or("state".into(), |it| format!("{}(state)", it.name));
-    let Part { name, strict, .. } = transition;
-    // A strict function passes over NULLs, and without an initial value begins with the first other one.
-    routine.body = format!(
-        "DECLARE is_first bool := {}; BEGIN state := {start}; IF inputs IS NOT NULL THEN FOREACH input IN ARRAY inputs LOOP \
-         CONTINUE WHEN {strict} AND NOT input IS NOT NULL; \
-         IF is_first THEN state := input.f1; is_first := false; ELSE state := {name}(state{fields}); END IF; \
-         END LOOP; END IF; RETURN {result}; END",
-        strict && initial.is_none()
-    );
     routine.volatility = Volatility::Immutable;
     routine.returns = finish.as_ref().map_or(state, |it| it.returns);
-    routine.aggregate = Some(Aggregate {
-        transition: name,
+    let aggregate = Aggregate {
+        transition: transition.name,
         finish: finish.map(|it| it.name),
         state,
         initial,
-    });
+    };
+    routine.body = body(routine, &aggregate, transition.strict, Results::One);
+    routine.aggregate = Some(aggregate);
     Ok(())
+}
+
+/// What a body returns.
+#[derive(Clone, Copy)]
+enum Results {
+    One,
+    /// The same as the only row of an array.
+    Last,
+    /// An array of rows, with the result after each input.
+    Each,
+}
+
+/// The routine of an aggregate for `query::running_aggregates`. `is_whole`: only the last result is wanted.
+pub fn running(routine: &Routine, is_whole: bool) -> Routine {
+    let aggregate = routine.aggregate.as_ref().expect("it is an aggregate");
+    // Only its body has kept that of the transition function.
+    let strict = routine.body.contains(&passing_over(true));
+    let results = if is_whole {
+        Results::Last
+    } else {
+        Results::Each
+    };
+    Routine {
+        body: body(routine, aggregate, strict, results),
+        returns: pseudo::ANY_ARRAY,
+        strict: true,
+        ..routine.clone()
+    }
+}
+
+fn passing_over(strict: bool) -> String {
+    format!("LOOP CONTINUE WHEN {strict} AND NOT input IS NOT NULL;")
+}
+
+/// A `strict` transition function passes over NULLs, and without an initial value begins with the first other one.
+fn body(routine: &Routine, aggregate: &Aggregate, strict: bool, results: Results) -> String {
+    let fields: String = (1..=routine.parameters.len())
+        .map(|number| format!(", input.f{number}"))
+        .collect();
+    let Aggregate {
+        transition,
+        finish,
+        initial,
+        ..
+    } = aggregate;
+    let is_first = strict && initial.is_none();
+    let start =
+        (initial.clone()).map_or("NULL".into(), |it| syntax::string_constant(it).to_string());
+    let result = (finish.as_ref()).map_or("state".into(), |it| format!("{it}(state)"));
+    let step = format!(
+        "IF is_first THEN state := input.f1; is_first := false; ELSE state := {transition}(state{fields}); END IF;"
+    );
+    let fold = format!(
+        "IF inputs IS NOT NULL THEN FOREACH input IN ARRAY inputs {} {step} END LOOP; END IF;",
+        passing_over(strict)
+    );
+    let (declared, steps) = match results {
+        Results::One => ("", format!("{fold} RETURN {result};")),
+        Results::Last => (
+            " results ALIAS FOR $0;",
+            format!("{fold} results[1] := ROW({result}); RETURN results;"),
+        ),
+        Results::Each => (
+            " results ALIAS FOR $0; counted int := 0;",
+            format!(
+                "FOREACH input IN ARRAY inputs LOOP IF NOT {strict} OR input IS NOT NULL THEN {step} END IF; \
+                 counted := counted + 1; results[counted] := ROW({result}); END LOOP; RETURN results;"
+            ),
+        ),
+    };
+    format!("DECLARE is_first bool := {is_first};{declared} BEGIN state := {start}; {steps} END")
 }
 
 /// The function that a call with these types means. Polymorphic ones are tried with text.

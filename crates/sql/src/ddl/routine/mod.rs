@@ -1,6 +1,6 @@
 //! CREATE, ALTER, COMMENT ON and DROP of functions, procedures and aggregates.
 
-mod aggregate;
+pub(super) mod aggregate;
 mod body_aliases;
 pub(super) mod body_columns;
 mod call_binding;

@@ -54,6 +54,13 @@ impl Writer<'_> {
             Some(_) => incoming.key.on_update,
             None => incoming.key.on_delete,
         };
+        // Without an index that search reads all children.
+        if action == ReferentialAction::NoAction
+            && incoming.path.residual.is_some()
+            && Box::pin(self.has_heir(incoming, &values)).await?
+        {
+            return Ok(());
+        }
         let children = self.children(incoming, &values).await?;
         if children.is_empty() {
             return Ok(());

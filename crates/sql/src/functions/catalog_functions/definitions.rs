@@ -240,8 +240,11 @@ fn serial_sequence(ctx: &StatementContext, args: &[Datum]) -> Result<Datum> {
     let column = text_at(args, 1)?;
     let found = ctx
         .catalog
-        .require(database(ctx), &search_path(ctx), schema.as_deref(), &name)?;
-    let Relation::Table(table) = found else {
+        .require(database(ctx), &search_path(ctx), schema.as_deref(), &name);
+    if found.is_err() && super::lookups::composite_class(ctx, schema.as_deref(), &name).is_some() {
+        return Ok(Datum::Null);
+    }
+    let Relation::Table(table) = found? else {
         return Ok(Datum::Null);
     };
     let position = table.column_position(column).ok_or_else(|| {

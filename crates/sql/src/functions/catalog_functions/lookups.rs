@@ -19,6 +19,7 @@ pub(super) fn lookups(to: &mut Register<'_>) {
             .catalog
             .resolve(database(ctx), &search_path(ctx), schema.as_deref(), &name)
             .map(|found| found.oid())
+            .or_else(|| composite_class(ctx, schema.as_deref(), &name))
             .or_else(|| {
                 let schema = schema.as_deref().unwrap_or("pg_catalog");
                 definition(schema, &name).map(|found| found.oid)
@@ -81,6 +82,18 @@ pub(super) fn lookups(to: &mut Register<'_>) {
         let found = ctx.catalog.role_by_name(&name);
         Ok(found.map_or(Datum::Null, |role| Datum::Oid(role.oid)))
     });
+}
+
+/// A composite type is a relation, too.
+pub(super) fn composite_class(
+    ctx: &StatementContext,
+    schema: Option<&str>,
+    name: &str,
+) -> Option<u32> {
+    let found = ctx
+        .catalog
+        .resolve_type(database(ctx), &search_path(ctx), schema, name);
+    found?.class_oid()
 }
 
 /// The functions for input and output of these types, which older programs call where a cast would do.

@@ -5,6 +5,7 @@ use super::{Bound, Computed};
 use crate::arrow_bridge::datum_from_scalar;
 use crate::functions::aggregates::RowAggregate;
 use crate::query::frame_exclusion::{self, Function};
+use crate::query::running_aggregates::{DEAL, GATHER};
 use crate::rows::plan::{FrameEnd, Order, Step, Window, WindowFunction};
 use crate::rows::planner::{Origin, Planned, Planner, Scope};
 use datafusion::common::ScalarValue;
@@ -57,6 +58,8 @@ impl Planner<'_> {
             (_, "percent_rank") => WindowFunction::PercentRank,
             (_, "cume_dist") => WindowFunction::CumulativeDistribution,
             (_, "ntile") => WindowFunction::Tile,
+            (_, GATHER) => WindowFunction::Gather,
+            (_, DEAL) => WindowFunction::Deal,
             (_, "lag") => WindowFunction::Shift(-1),
             (_, "lead") => WindowFunction::Shift(1),
             _ => return Err(UNKNOWN),

@@ -5,6 +5,7 @@ use super::kept::Rows;
 use super::sort::{Keys, place};
 use super::{Consumer, Execution, Flow};
 use crate::functions::aggregates::{Accumulator, RowAggregate};
+use crate::query::running_aggregates::{dealt, gathered};
 use crate::rows::cost;
 use crate::rows::plan::{Node, Reach, Window, WindowFunction};
 use crate::rows::value::Slot;
@@ -27,6 +28,8 @@ struct Progress {
     position: Position,
     /// An aggregate over the last frame, and its value.
     running: Option<(Range<usize>, Accumulator, Datum)>,
+    /// What [`WindowFunction::Deal`] deals out.
+    results: Option<Datum>,
 }
 
 impl<'e> Execution<'e> {
@@ -160,6 +163,18 @@ impl<'e> Execution<'e> {
                 }),
             WindowFunction::Tile => positive(argument(0, 0), "ntile", SqlState(*b"22014"))?
                 .map(|tiles| Datum::Int8(tile(at, partition.len(), tiles) as i64 + 1)),
+            WindowFunction::Gather => (at == 0).then(|| {
+                let rows = (0..partition.len()).filter_map(|row| argument(row, 0));
+                gathered(rows, &self.types[window.slot])
+            }),
+            WindowFunction::Deal => {
+                // Rows that sort alike may have changed places.
+                let results = progress.results.get_or_insert_with(|| {
+                    let mut rows = (0..partition.len()).filter_map(|row| argument(row, 0));
+                    rows.find(|it| !it.is_null()).unwrap_or(Datum::Null)
+                });
+                argument(at, 1).map(|place| dealt(results, &place))
+            }
             WindowFunction::Nth => {
                 let (_, mut rows) = framed()?;
                 positive(argument(at, 1), "nth_value", SqlState(*b"22016"))?

@@ -429,6 +429,16 @@ fn put_element(
 ) -> Result<()> {
     let offset = match (subscripts, &array.dims[..]) {
         ([at], [dimension]) => Some(i64::from(*at) - i64::from(dimension.lower_bound)),
+        // Only an array of one dimension grows.
+        (_, dimensions) if dimensions.len() == subscripts.len() => {
+            (dimensions.iter().zip(subscripts)).try_fold(0, |offset, (dimension, at)| {
+                let (at, len) = (
+                    i64::from(*at) - i64::from(dimension.lower_bound),
+                    dimension.len.into(),
+                );
+                (0..len).contains(&at).then_some(offset * len + at)
+            })
+        }
         _ => None,
     };
     let hold = || {
