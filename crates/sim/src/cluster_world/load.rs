@@ -265,7 +265,7 @@ async fn crossing_client(gateway: Gateway, own: u32, failures: Arc<AtomicU32>) {
 }
 
 #[test]
-fn a_lease_does_not_follow_its_clients_at_the_cost_of_their_transactions() {
+fn a_lease_follows_its_clients_at_no_cost_to_their_transactions() {
     let mut world = World::for_load(3, |_| {});
     world.carry_out(ONE, async |gateway| {
         gateway.store.split_at(key(0), "a test").await?;
@@ -282,8 +282,8 @@ fn a_lease_does_not_follow_its_clients_at_the_cost_of_their_transactions() {
     }
     world.pass(40 * SECOND);
     let moves = world.state().moves;
-    let is_put_off = |row: &MoveRow| row.state.contains("its transactions wait for others");
-    assert!(moves.iter().any(is_put_off), "{moves:#?}");
+    let has_followed = |row: &MoveRow| row.reason.starts_with("clients") && row.state == "done";
+    assert!(moves.iter().any(has_followed), "{moves:#?}");
     assert_eq!(failures.load(Ordering::Relaxed), 0);
 }
 

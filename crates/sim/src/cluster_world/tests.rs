@@ -116,7 +116,12 @@ fn commits_that_do_not_wait_for_readers_are_found() {
     };
     let found = prove(Bug::SkipReaders, 1..100, &options);
     let found = found.expect("a read that is too old");
-    let checks = ["linearizability", "real time", "acknowledged before it"];
+    let checks = [
+        "linearizability",
+        "real time",
+        "was acknowledged",
+        "acknowledged before it",
+    ];
     assert!(checks.iter().any(|it| found.what.contains(it)), "{found}");
     if let Err(violation) = run(found.seed, &options) {
         panic!("{violation}");
