@@ -198,9 +198,8 @@ async fn raise(c: &Coordinator, keys: &[&str]) -> Result<()> {
     txn.commit().await.map(drop)
 }
 
-/// None should fail, but on a busy machine one sometimes does (`docs/limits.md`).
 #[tokio::test(flavor = "multi_thread")]
-async fn busy_transactions_over_shards_seldom_fail_and_lose_no_update() {
+async fn busy_transactions_over_shards_see_no_error_and_lose_no_update() {
     let cluster = Cluster::settled().await;
     let store = &cluster.nodes[0].store;
     let shards = [
@@ -212,7 +211,7 @@ async fn busy_transactions_over_shards_seldom_fail_and_lose_no_update() {
         Arc::new(AtomicBool::new(false)),
         Arc::new(AtomicU64::new(0)),
     );
-    let mut clients = Vec::<tokio::task::JoinHandle<Result<(u64, usize)>>>::new();
+    let mut clients = Vec::<tokio::task::JoinHandle<Result<u64>>>::new();
     for node in &cluster.nodes {
         for keys in [&["b"][..], &["b", "x"], &["x"]] {
             let (c, stop, commits) = (
@@ -221,16 +220,13 @@ async fn busy_transactions_over_shards_seldom_fail_and_lose_no_update() {
                 Arc::clone(&commits),
             );
             clients.push(tokio::spawn(async move {
-                let (mut count, mut failures) = (0, 0);
+                let mut count = 0;
                 while !stop.load(Ordering::Relaxed) {
-                    match raise(&c, keys).await {
-                        Ok(()) => count += u64::from(keys.contains(&"x")),
-                        Err(it) if it.state == SqlState::SERIALIZATION_FAILURE => failures += 1,
-                        Err(error) => return Err(error),
-                    }
+                    raise(&c, keys).await?;
+                    count += u64::from(keys.contains(&"x"));
                     commits.fetch_add(1, Ordering::Relaxed);
                 }
-                Ok((count, failures))
+                Ok(count)
             }));
         }
     }
@@ -242,12 +238,10 @@ async fn busy_transactions_over_shards_seldom_fail_and_lose_no_update() {
         cluster.hand_on(shard).await;
     }
     stop.store(true, Ordering::Relaxed);
-    let (mut count, mut failures) = (0, 0);
+    let mut count = 0;
     for client in clients {
-        let (raised, failed) = client.await.expect("no panic").expect("no other error");
-        (count, failures) = (count + raised, failures + failed);
+        count += client.await.expect("no panic").expect("no error");
     }
-    assert!(failures <= 6, "{failures} have failed in 18 handovers");
     let found = get(&cluster.nodes[0].coordinator, "x").await;
     assert_eq!(found, Ok(Some(count.to_string())));
     cluster.until_nothing_is_locked().await;

@@ -20,8 +20,9 @@ const RETRY_MOST: Duration = Duration::from_secs(1);
 const CROWD: usize = 256;
 /// How much longer a vote may take for each further replica.
 const CROWD_DELAY: Duration = Duration::from_micros(200);
-/// How long an election over regions may take that this replica has voted in, as after a handover: two far round trips.
-const FAR_ELECTION: Duration = Duration::from_millis(600);
+/// How long an election may take that this replica has voted in, as after a handover: two far round trips, or slow syncs.
+/// A second candidate would cost the shard's transactions their locks.
+const ELECTION: Duration = Duration::from_millis(600);
 /// A leader that has had no answer for so long asks again.
 const ANSWER_PATIENCE: Duration = Duration::from_millis(300);
 /// A leader tells followers what is committed if for so long there was no entry to tell it with.
@@ -86,9 +87,10 @@ impl LogWriter {
                 let (least, most) = election_wait(member.attempts, round_trip, before);
                 let spread = (most - least).as_nanos() as u64;
                 let least = least + crowd_delay * (rank.unwrap_or(0) + member.attempts.min(1));
-                let is_spread = self.registry.is_spread();
-                let least = match is_spread && member.attempts == 0 && member.awaits_election() {
-                    true => least + FAR_ELECTION,
+                // Within one region a vote from before a restart is not waited for.
+                let may_last = self.registry.is_spread() || member.last_leader.is_some();
+                let least = match may_last && member.attempts == 0 && member.awaits_election() {
+                    true => least + ELECTION,
                     false => least,
                 };
                 // Whoever is fit and can be reached stands first.
@@ -190,6 +192,10 @@ impl LogWriter {
             if member.should_campaign(self.store, &self.liveness) {
                 if member.replica.has_standing_leases() {
                     // To stand would free the others to elect a store that does not know of them.
+                    continue;
+                }
+                if !matches!(member.wake_for, WakeFor::Election | WakeFor::Quorum) {
+                    // It has lost its leader in this very turn, perhaps by a vote for the successor: its time to stand is yet to come.
                     continue;
                 }
                 member.attempts += 1;
