@@ -600,7 +600,7 @@ pub trait Shards: Send + Sync + 'static {
     /// Those of these locks that are stronger than `mode` become so. Nothing relies on that: they may also stay as they are.
     fn weaken(&self, _txn: TxnId, _keys: &[Key], _mode: LockMode) {}
 
-    /// After [`Shards::unlock`]: `txn` holds and waits for no key but these. Where none of them lies, its commit depends on no lease.
+    /// After [`Shards::unlock`]: `txn` holds and waits for no key but these and those of [`Shards::lock_fresh`]. Where none of them lies, its commit depends on no lease.
     fn holds_only(&self, _txn: TxnId, _keys: &[Key]) {}
 
     /// Releases all locks of `txn` (end of transaction).

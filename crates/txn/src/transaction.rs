@@ -124,8 +124,6 @@ pub struct Transaction {
     lock_log: Vec<Key>,
     /// `false`: they have been too many. Locks of further rows are not noted, and so held until the end.
     notes_rows: bool,
-    /// It has asked for batches of new keys, which are not noted.
-    locks_batches: bool,
     /// How many keys the statements before the present one had asked for.
     locks_before_statement: usize,
     /// Batches of new keys that the shard would not lock, one after the other.
@@ -172,7 +170,6 @@ impl Transaction {
             locks_before_statement: 0,
             fresh_refused: 0,
             asked_for_locks: false,
-            locks_batches: false,
             reads: ReadSet::default(),
             unchanged_since: None,
             known: KnownRows::default(),
@@ -391,7 +388,7 @@ impl Transaction {
         }
         let mut answers = Vec::new();
         for (rows, _) in rows.iter().zip(unique).filter(|(_, unique)| **unique) {
-            (self.asked_for_locks, self.locks_batches) = (true, true);
+            self.asked_for_locks = true;
             match self.shared.shards.lock_fresh(self.id, rows.keys()) {
                 MaybeReady::Ready(Some(Ok(true))) => {}
                 MaybeReady::Ready(Some(Ok(false))) => {

@@ -278,11 +278,13 @@ async fn a_transaction_stays_open_while_nodes_join_and_take_its_leases() {
     let (writer, operator) = (first.connect().await, first.connect().await);
     let table = "CREATE TABLE t (id int4 PRIMARY KEY)";
     operator.batch_execute(table).await.expect("a table");
-    for border in 1..6 {
+    for border in [-30, -20, -10, 1, 2, 3, 4, 5] {
         let split = format!("SELECT phantom.split_shard('t', {border})");
         at_last(async || operator.execute(&split, &[]).await).await;
     }
-    let rows = "BEGIN; INSERT INTO t SELECT generate_series(0, 5)";
+    // In the shards in which it finds no row it has had locks, and has given them back.
+    let rows = "BEGIN; INSERT INTO t SELECT generate_series(0, 4); INSERT INTO t SELECT generate_series(5, 40);
+                DELETE FROM t WHERE id = -15; DELETE FROM t WHERE id = -25; DELETE FROM t WHERE id = -35";
     writer.batch_execute(rows).await.expect("rows");
 
     let join = rpc_of(&first);
@@ -295,7 +297,7 @@ async fn a_transaction_stays_open_while_nodes_join_and_take_its_leases() {
         assert_eq!(state(&refused.expect_err("it is locked")), "55P03");
     }
     writer.batch_execute("COMMIT").await.expect("its locks");
-    assert_eq!(number(&operator, "SELECT count(*) FROM t").await, 6);
+    assert_eq!(number(&operator, "SELECT count(*) FROM t").await, 41);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -64,6 +64,10 @@ pub(super) fn unknown_outcome(detail: impl Into<String>) -> Error {
     .detail(detail)
 }
 
+fn is_unknown(outcome: &Result<Committed>) -> bool {
+    matches!(outcome, Err(error) if error.state == SqlState::STATEMENT_COMPLETION_UNKNOWN)
+}
+
 /// Where a commit of one shard goes.
 struct Plan<'r> {
     route: Route<'r>,
@@ -104,22 +108,15 @@ impl Shared {
         if plan.route.holder != Some(self.store) || !is_all_here {
             return self.commit_as_task(request, touches);
         }
-        // The locks go with the commit.
-        self.touched.take(txn);
         let lease = plan.locked.map(|(_, lease)| lease);
         let kept = request.copy();
-        match self.local.commit(shard, self.store, request, lease) {
-            MaybeReady::Ready(Some(Ok(committed))) => MaybeReady::ready(Ok(committed)),
-            MaybeReady::Ready(Some(Err(Failure::Failed(error)))) => MaybeReady::ready(Err(error)),
-            answer => {
-                let asked = Asked::new(self.store, &plan.route);
-                let end = Arc::clone(self).follow(asked, answer, kept, touches);
-                MaybeReady::pending(ToTheEnd {
-                    commit: Some(Box::pin(end)),
-                    spawn: Arc::clone(&self.env.spawn),
-                })
-            }
-        }
+        let answer = self.local.commit(shard, self.store, request, lease);
+        let asked = Asked::new(self.store, &plan.route);
+        let end = Arc::clone(self).follow(asked, answer, kept, touches);
+        MaybeReady::pending(ToTheEnd {
+            commit: Some(Box::pin(end)),
+            spawn: Arc::clone(&self.env.spawn),
+        })
     }
 
     /// A commit of this store's own, to its end.
@@ -130,15 +127,16 @@ impl Shared {
         request: CommitRequest,
         mut touches: Touches,
     ) -> Result<Committed> {
+        // Its touches stay until here: a claim must name a commit that may yet be refused.
         let failure = match answer.await {
-            Ok(committed) => return Ok(committed),
-            Err(failure) => failure,
+            Err(failure @ Failure::Refused(_)) => failure,
+            outcome => {
+                let outcome = outcome.map_err(|failure| final_error(failure, asked.shard.id));
+                self.release_after(request.txn, Some(self.store), &outcome);
+                return outcome;
+            }
         };
-        if !matches!(failure, Failure::Refused(_)) {
-            return Err(final_error(failure, asked.shard.id));
-        }
         // Nothing was done, and it goes on as any other.
-        self.touched.put_back(request.txn, touches.clone());
         let (lease, mut search) = (
             touches.iter().find_map(|it| it.lease),
             Search::new(self.patience),
@@ -157,6 +155,12 @@ impl Shared {
                 Err(error)
             }
         }
+    }
+
+    /// `owner` has released what it had when the commit came, but not what was carried back to it since.
+    fn release_after(&self, txn: TxnId, owner: Option<StoreId>, outcome: &Result<Committed>) {
+        let is_done = |_: &StoreId| is_unknown(outcome) || !self.touched.was_carried(txn);
+        self.release(txn, owner.filter(is_done));
     }
 
     /// Takes in what a failure teaches after which nothing was done. An error: the locks in the shard are lost.
@@ -212,9 +216,9 @@ impl Shared {
         let task = async move {
             let txn = request.txn;
             let (outcome, owner) = shared.commit_somewhere(request, touches).await;
-            let is_unknown = matches!(&outcome, Err(error) if error.state == SqlState::STATEMENT_COMPLETION_UNKNOWN);
+            let is_unknown = is_unknown(&outcome);
             if !is_unknown {
-                shared.release(txn, owner);
+                shared.release_after(txn, owner, &outcome);
             }
             // A session that is gone has committed all the same.
             let _ = sender.send(outcome);

@@ -103,13 +103,7 @@ impl Shared {
         }
         let ask = |server: &dyn ShardServer, shard| server.lock_fresh(shard, self.store, txn, keys);
         let wanted = || Wanted::Fresh(Arc::clone(keys));
-        self.lock_at_holder(
-            txn,
-            first,
-            Reach::of(first).with(Reach::of(last)),
-            ask,
-            wanted,
-        )
+        self.lock_at_holder(txn, first, Reach::of_fresh(first, last), ask, wanted)
     }
 
     fn lock_at_holder(
@@ -136,8 +130,10 @@ impl Shared {
                     MaybeReady::Ready(Some(Ok(granted))) => {
                         // Of fresh keys some may be locked all the same.
                         touch.lease = granted.granted.then_some(granted.lease);
-                        let noted = self.touched.note(txn, touch);
-                        return MaybeReady::ready(noted_as(noted, granted.granted));
+                        if self.touched.note(txn, touch).is_ok() {
+                            return MaybeReady::ready(Ok(granted.granted));
+                        }
+                        MaybeReady::ready(Ok(granted))
                     }
                     MaybeReady::Ready(Some(Err(Failure::Failed(error)))) => {
                         // It may have failed after it had locked.
@@ -203,10 +199,24 @@ impl Shared {
             reach,
             ..touch_of(&asked)
         };
-        match self.touched.note_if_live(txn, touch) {
-            Some(noted) => noted_as(noted, true),
+        self.note_granted(txn, touch).await.map(|()| true)
+    }
+
+    /// 40001 if the transaction has other locks in that shard under another lease.
+    pub(super) async fn note_granted(&self, txn: TxnId, touch: Touch) -> Result<()> {
+        let mut noted = self.touched.note_if_live(txn, touch);
+        // Those may have been carried, and the grant have overtaken the answer to their claim.
+        if noted == Some(Err(LeaseMoved))
+            && self.is_finalized()
+            && self.claim(touch.store, touch.shard).await.is_ok()
+        {
+            noted = self.touched.note_if_live(txn, touch);
+        }
+        match noted {
+            Some(Ok(())) => Ok(()),
+            Some(Err(LeaseMoved)) => Err(locks_lost("The lease of a shard has moved in between.")),
             None => {
-                self.server(asked.store).unlock_all(txn);
+                self.server(touch.store).unlock_all(txn);
                 Err(ended())
             }
         }
@@ -314,12 +324,5 @@ pub(super) fn touch_of(asked: &Asked) -> Touch {
         span_since: asked.span_since,
         lease: None,
         reach: Reach::default(),
-    }
-}
-
-fn noted_as(noted: Result<(), LeaseMoved>, granted: bool) -> Result<bool> {
-    match noted {
-        Ok(()) => Ok(granted),
-        Err(LeaseMoved) => Err(locks_lost("The lease of a shard has moved in between.")),
     }
 }

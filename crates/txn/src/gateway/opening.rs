@@ -7,9 +7,8 @@
 //! are granted once more then, or are of a lease that has gone, which the commit finds out.
 
 use super::asking::{Asked, Shared};
-use super::commit::locks_lost;
 use super::snapshot::{named, routes_in};
-use super::touched::{LeaseMoved, Reach, Touch};
+use super::touched::{Reach, Touch};
 use crate::kv::{
     Key, LockMode, Opened, Opening, ReadScope, Span, TxnId, Value, Version, WaitPolicy,
 };
@@ -217,7 +216,7 @@ impl Shared {
                 return Ok(Vec::new());
             };
             let lease = Some(lease);
-            shared.note_granted(txn, Touch { lease, ..touch })?;
+            shared.note_granted(txn, Touch { lease, ..touch }).await?;
             Ok(rows)
         }))
     }
@@ -241,20 +240,10 @@ impl Shared {
         let has_tables = answer.leases.len() >= request.tables.len();
         for (touch, lease) in touches.into_iter().zip(answer.leases) {
             let lease = Some(lease);
-            self.note_granted(request.txn, Touch { lease, ..touch })?;
+            self.note_granted(request.txn, Touch { lease, ..touch })
+                .await?;
         }
         Ok(has_tables.then_some(answer.opened))
-    }
-
-    fn note_granted(&self, txn: TxnId, touch: Touch) -> Result<()> {
-        match self.touched.note_if_live(txn, touch) {
-            Some(Ok(())) => Ok(()),
-            Some(Err(LeaseMoved)) => Err(locks_lost("The lease of a shard has moved in between.")),
-            None => {
-                self.server(touch.store).unlock_all(txn);
-                Err(ended())
-            }
-        }
     }
 
     async fn open_step_by_step(

@@ -93,12 +93,25 @@ const HEAD_BYTES: usize = 16;
 pub(super) struct Reach {
     low: [u8; HEAD_BYTES],
     high: [u8; HEAD_BYTES],
+    /// Some are fresh keys, which their transaction does not list and holds to its end.
+    has_fresh: bool,
 }
 
 impl Reach {
     pub(super) fn of(key: &[u8]) -> Reach {
         let (low, high) = (head(key), head(key));
-        Reach { low, high }
+        Reach {
+            low,
+            high,
+            has_fresh: false,
+        }
+    }
+
+    pub(super) fn of_fresh(first: &[u8], last: &[u8]) -> Reach {
+        Reach {
+            has_fresh: true,
+            ..Reach::of(first).with(Reach::of(last))
+        }
     }
 
     pub(super) fn of_all(keys: &[Key]) -> Reach {
@@ -120,6 +133,7 @@ impl Reach {
         Reach {
             low: self.low.min(other.low),
             high: self.high.max(other.high),
+            has_fresh: self.has_fresh || other.has_fresh,
         }
     }
 }
@@ -215,6 +229,11 @@ impl Touched {
         self.part(txn).lock().get(&txn)?.carried(shard, lease)
     }
 
+    pub(super) fn was_carried(&self, txn: TxnId) -> bool {
+        let part = self.part(txn).lock();
+        part.get(&txn).is_some_and(|it| !it.carried.is_empty())
+    }
+
     /// See [`crate::kv::Shards::holds_only`]. The stores must still hear of its end.
     pub(super) fn forget_unused_leases(&self, txn: TxnId, kept: &[Key]) {
         let mut part = self.part(txn).lock();
@@ -223,7 +242,7 @@ impl Touched {
             .into_iter()
             .flat_map(|it| &mut it.touches)
         {
-            if !kept.iter().any(|key| touch.reach.may_hold(key)) {
+            if !touch.reach.has_fresh && !kept.iter().any(|key| touch.reach.may_hold(key)) {
                 touch.lease = None;
             }
         }
@@ -240,14 +259,6 @@ impl Touched {
     pub(super) fn take(&self, txn: TxnId) -> Touches {
         let known = self.part(txn).lock().remove(&txn);
         known.unwrap_or_default().touches
-    }
-
-    /// It has not ended after all.
-    pub(super) fn put_back(&self, txn: TxnId, touches: Touches) {
-        let carried = Vec::new();
-        self.part(txn)
-            .lock()
-            .insert(txn, Known { touches, carried });
     }
 
     /// All transactions with touches, by store.

@@ -117,7 +117,7 @@ impl Transaction {
             }
         }
         self.shared.shards.unlock(self.id, keys);
-        let is_log_whole = self.state == State::Active && self.notes_rows && !self.locks_batches;
+        let is_log_whole = self.state == State::Active && self.notes_rows;
         if is_log_whole && self.lock_log.len() <= FEW_LOCKS {
             self.shared.shards.holds_only(self.id, &self.lock_log);
         }
