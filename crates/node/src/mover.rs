@@ -392,7 +392,13 @@ impl Mover {
         self.registry.inbox.request(request);
         let mut waited = Duration::ZERO;
         let replicas = &self.registry.replicas;
-        while (replicas.get(shard)).is_some_and(|it| it.leader() != Some(to)) {
+        while let Some(leader) = replicas.get(shard).map(|it| it.leader())
+            && leader != Some(to)
+        {
+            // Two moves have met.
+            if let Some(other) = leader.filter(|it| *it != replicas.shared.store) {
+                return Err(not_now(format!("store {other} has taken the lease")));
+            }
             if waited >= LEASE_PATIENCE {
                 return Err(not_now(format!("store {to} does not take the lease")));
             }

@@ -168,7 +168,9 @@ fn nodes(state: &ClusterState, facts: &Nodes) -> Vec<Row> {
             count(|_| true),
             count(|replica| replica.holds_lease),
             report.map_or(Datum::Null, |report| number(report.used_bytes)),
-            facts.map_or(Datum::Null, |facts| number(facts.sessions)),
+            // A count from before the node has heard that it is to leave may lack sessions that it has taken since.
+            (facts.filter(|facts| facts.draining || node.intent == Intent::Serve))
+                .map_or(Datum::Null, |facts| number(facts.sessions)),
             text(match node.intent {
                 Intent::Serve => "serve",
                 Intent::Drain => "drain",

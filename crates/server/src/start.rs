@@ -53,6 +53,8 @@ const LEFTOVERS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a node that stops may take to hand its leases over.
 const LEASES_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same for those that it has once its sessions have ended.
+const LAST_LEASES_TIMEOUT: Duration = Duration::from_secs(1);
 /// Between two looks for a quorum.
 const QUORUM_PAUSE: Duration = Duration::from_millis(200);
 
@@ -298,6 +300,8 @@ async fn run_node(config: Config, compute: Compute) -> Result<(), StartError> {
         () = instance.release_sequences() => {}
         () = stop.received() => return Ok(()),
     }
+    // A move that was ordered before the manager heard of the stop may have brought a lease.
+    let _ = tokio::time::timeout(LAST_LEASES_TIMEOUT, store.give_up_leases()).await;
     store.shutdown().await;
     let _ = end_rpc.send(true);
     if let Some(exporter) = exporter {

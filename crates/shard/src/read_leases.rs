@@ -157,6 +157,11 @@ impl Granted {
         }
     }
 
+    /// After a change of members. One that has left holds no lease, and would never acknowledge an entry.
+    pub fn keep_members(&mut self, is_member: impl Fn(ReplicaId) -> bool) {
+        self.holders.retain(|holder, _| is_member(*holder));
+    }
+
     /// The same replicas under other names, and with another log.
     pub fn renamed(&self, index: u64, rename: impl Fn(ReplicaId) -> Option<ReplicaId>) -> Self {
         let renamed = self.holders.iter().filter_map(|(holder, grant)| {

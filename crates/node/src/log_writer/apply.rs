@@ -9,9 +9,9 @@ use super::{LogWriter, Outcome};
 use crate::claims::Claims;
 use crate::member::{Effect, Member};
 use crate::replica_record::{Presence, ReplicaRecord};
-use consensus::Position;
 use consensus::group::AppliedRecord;
 use consensus::log_store::Applied;
+use consensus::{Position, ReplicaId};
 use shard::read_leases::Granted;
 use shard::replica::{PrepareAnswer, not_merged, not_split};
 use shard::{Clear, Command, Commit, provisional, seconds};
@@ -398,6 +398,8 @@ fn finish(
     }) = changed
     {
         member.record = after(&member.record, &descriptor);
+        let is_member = |id: ReplicaId| descriptor.replicas.iter().any(|it| it.id == id.0);
+        member.readers.keep_members(is_member);
         match births.is_empty() {
             true => member.replica.set_descriptor(descriptor),
             false => member.replica.split_done(descriptor),

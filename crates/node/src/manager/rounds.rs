@@ -491,6 +491,8 @@ pub(super) fn store_view(
     let state = match state {
         // A manager that has taken over from a region that is cut off must not hand leases back there.
         State::Live if report.is_none() => StoreState::Suspect,
+        // A node that was told to stop may wait for its statements for seconds, and only its report says so.
+        State::Live if report.is_some_and(|it| it.draining) => StoreState::Draining,
         State::Live => StoreState::Live,
         State::Joining | State::Suspect => StoreState::Suspect,
         State::Dead => StoreState::Dead,

@@ -2,7 +2,7 @@
 
 use super::errors::{no_quorum, unknown_outcome};
 use super::merging::merged_meanwhile;
-use super::{Body, Checked, Committer, Replica, Request, State, Submit};
+use super::{Body, Checked, Closed, Committer, Replica, Request, State, Submit};
 use crate::command::{Command, Commit, CommitName, Prepare};
 use crate::metrics::seconds;
 use crate::prepared::Open;
@@ -32,6 +32,10 @@ impl Replica {
             Body::Staged(staged) => (Footprint::default(), staged.may_write_catalog()),
         };
         let mut state = self.state.lock();
+        if matches!(state.closed, Some(Closed::Closing)) && self.has_peers() {
+            // Another store is about to have the lease.
+            return Err(self.not_holder());
+        }
         state.check_open()?;
         if !self.holds_commit(&request) {
             return Ok(Submit::Elsewhere(request));

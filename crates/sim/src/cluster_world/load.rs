@@ -287,6 +287,83 @@ fn a_lease_follows_its_clients_at_no_cost_to_their_transactions() {
     assert_eq!(failures.load(Ordering::Relaxed), 0);
 }
 
+/// The successor's election lasts longer than the pauses between the followers' applies, and no other replica stands meanwhile.
+#[test]
+fn busy_leases_go_around_over_slow_disks_and_no_transaction_fails() {
+    let mut world = World::for_load(3, |_| {});
+    world.carry_out(ONE, async |gateway| {
+        gateway.store.split_at(key(0), "a test").await?;
+        gateway.store.split_at(key(ROWS), "a test").await
+    });
+    let (nodes, failures) = (Vec::from_iter(world.nodes()), Arc::new(AtomicU32::new(0)));
+    for (own, node) in (0..6).zip(nodes.iter().cycle()) {
+        world.begin(*node, |it| crossing_client(it, own, Arc::clone(&failures)));
+    }
+    for (turn, node) in (0..45).zip(nodes.iter().cycle()) {
+        world.pass(SECOND / 2 + turn * MILLI);
+        world.strike(Fault::HandOver { node: *node });
+        for _ in 0..20 {
+            for node in nodes.iter().copied() {
+                let (sync, nanos) = (true, 30 * MILLI);
+                world.strike(Fault::Stall { node, sync, nanos });
+            }
+            world.pass(15 * MILLI);
+        }
+    }
+    assert_eq!(failures.load(Ordering::Relaxed), 0);
+}
+
+#[test]
+fn a_node_that_is_slow_to_stop_gets_no_lease_back() {
+    let mut world = World::for_load(3, |_| {});
+    world.carry_out(ONE, async |gateway| {
+        for row in 0..8 {
+            gateway.store.split_at(key(row), "a test").await?;
+        }
+        Ok(())
+    });
+    world.pass(30 * SECOND);
+    let leases = world.carry_out(ONE, async |gateway| {
+        let before = gateway.store.lease_count();
+        gateway.store.give_up_leases().await;
+        gateway.env.clock.sleep(Duration::from_secs(10)).await;
+        Ok((before, gateway.store.lease_count()))
+    });
+    assert_eq!(leases, (3, 0));
+}
+
+/// A replica that begins with a copy takes all others for holders of read leases, also the one whose place it gets.
+#[test]
+fn a_shard_does_not_stand_still_when_its_lease_follows_a_new_replica() {
+    let mut world = World::for_load(4, |_| {});
+    let longest = Arc::new(AtomicU32::new(0));
+    for row in 0..12 {
+        let longest = Arc::clone(&longest);
+        world.begin(ONE, move |gateway| async move {
+            let clock = &gateway.env.clock;
+            for _ in 0..200 {
+                let began = clock.monotonic_nanos();
+                write(&gateway, row..row + 1, 8).await.expect("a commit");
+                let millis = (clock.monotonic_nanos() - began) / MILLI;
+                longest.fetch_max(millis as u32, Ordering::Relaxed);
+                clock.sleep(Duration::from_millis(100)).await;
+            }
+        });
+    }
+    world.carry_out(ONE, async |gateway| {
+        for row in 1..12 {
+            gateway.store.split_at(key(row), "a test").await?;
+        }
+        Ok(())
+    });
+    world.pass(20 * SECOND);
+    let reports = world.state().reports;
+    let leads = |report: &Report| report.replicas.iter().any(|it| it.leads);
+    assert!(reports.len() == 4 && reports.values().all(leads));
+    let longest = longest.load(Ordering::Relaxed);
+    assert!(longest < 700, "{longest} ms");
+}
+
 #[test]
 fn five_nodes_share_a_hotspot() {
     let mut world = World::for_load(5, |_| {});
