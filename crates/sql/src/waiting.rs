@@ -9,9 +9,13 @@
 //! A call is known by its *site*, the address of its function, which each call that is written has for itself. The binder
 //! copies operands (`coalesce(a, b)` has `a` twice); the copies have one site, and so are one call.
 //!
+//! A routine may define objects. So that each evaluation of the row takes the same way, a function before such a call keeps seeing the catalog
+//! from before it ([`StatementContext::catalog_before_calls`]).
+//!
 //! An expression that is evaluated without [`settled`] cannot have such calls (0A000), whether or not an
 //! answer is at hand.
 
+use crate::catalog::Catalog;
 use crate::catalog::descriptor::ObjectId;
 use crate::context::StatementContext;
 use crate::functions::catalog_functions::sizes::Counted;
@@ -71,6 +75,10 @@ struct RowCalls {
     /// See [`StatementContext::remember_calls`].
     by_arguments: bool,
     waiting: Option<(Asked, MaybeReady<Result<Datum>>)>,
+    /// How many of `made` this evaluation has come past.
+    passed: usize,
+    /// The calls of this expression that have defined something, by their place in `made`, with the catalog from before.
+    catalogs: Vec<(usize, Arc<Catalog>)>,
 }
 
 /// The site, the call, and if need be its arguments as printed: so NaN is equal to itself, and 1.0 differs from 1.00.
@@ -135,6 +143,16 @@ impl StatementContext {
             Some(seen) => seen.entry(name.into()).or_insert_with(present).clone(),
             None => present(),
         }
+    }
+
+    /// The catalog at this point of the row, if a call that stands later has changed it since.
+    pub fn catalog_before_calls(&self) -> Option<Arc<Catalog>> {
+        // It is locked while a new call is begun, which comes after all others.
+        let row = self.calls.as_ref()?.row.try_lock()?;
+        let later = row.catalogs.iter().find(|(at, _)| *at >= row.passed);
+        later
+            .filter(|_| row.is_settling)
+            .map(|it| Arc::clone(&it.1))
     }
 
     /// Forgets the calls of the row before.
@@ -237,7 +255,7 @@ impl StatementContext {
         if let Some(wanted) = &calls.wanted {
             return at_hand().ok_or_else(|| wanted.note(callee, arguments));
         }
-        let row = calls.row.lock();
+        let mut row = calls.row.lock();
         let printed = if row.by_arguments {
             format!("{arguments:?}")
         } else {
@@ -320,11 +338,10 @@ impl RowCalls {
         self.waiting = None;
     }
 
-    fn known(&self, asked: &Asked) -> Option<Datum> {
-        self.made
-            .iter()
-            .find(|(made, _)| made == asked)
-            .map(|(_, answer)| answer.clone())
+    fn known(&mut self, asked: &Asked) -> Option<Datum> {
+        let at = self.made.iter().position(|(made, _)| made == asked)?;
+        self.passed = self.passed.max(at + 1);
+        Some(self.made[at].1.clone())
     }
 
     fn answer(
@@ -397,7 +414,12 @@ pub async fn settled_in_row<T>(
     mut evaluate: impl FnMut(&StatementContext) -> Result<T>,
 ) -> Result<T> {
     let calls = ctx.calls.as_ref().expect("it was made with them");
-    calls.row.lock().is_settling = true;
+    {
+        let mut row = calls.row.lock();
+        row.is_settling = true;
+        row.catalogs.clear();
+    }
+    let defined = || ctx.with_definitions(|it| Arc::clone(&it.catalog));
     loop {
         let (asked, pending) = {
             let result = evaluate(ctx);
@@ -408,10 +430,17 @@ pub async fn settled_in_row<T>(
                 None => return result,
             }
         };
+        let before = defined();
         let answer = pending.await?;
         ctx.cancel.check()?;
+        let has_defined = defined().map(|it| Arc::as_ptr(&it)) != before.as_ref().map(Arc::as_ptr);
         let mut row = calls.row.lock();
+        if has_defined {
+            let before = before.unwrap_or_else(|| Arc::clone(&ctx.catalog));
+            let at = row.made.len();
+            row.catalogs.push((at, before));
+        }
         row.made.push((asked, answer));
-        row.is_settling = true;
+        (row.is_settling, row.passed) = (true, 0);
     }
 }

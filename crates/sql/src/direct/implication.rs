@@ -10,7 +10,8 @@ use crate::context::StatementContext;
 use crate::functions::comparison::{Comparison, compare};
 use std::borrow::Cow;
 use std::mem::discriminant;
-use types::Datum;
+use std::sync::Arc;
+use types::{Datum, Jsonb};
 
 /// What a plan may assume. Further questions are answered with no, which only leaves an index unused.
 const MAX_ASSUMPTIONS: usize = 256;
@@ -478,6 +479,23 @@ pub(crate) fn is_written_alike(a: &Scalar, b: &Scalar) -> bool {
 
 /// Equal values may still differ in their digits, or in the sign of a zero.
 pub(crate) fn is_identical(a: &Datum, b: &Datum) -> bool {
+    // A large value is mostly compared with a copy of itself.
+    match (a, b) {
+        (Datum::Array(a), Datum::Array(b)) if Arc::ptr_eq(a, b) => return true,
+        (Datum::Record(a), Datum::Record(b)) if Arc::ptr_eq(a, b) => return true,
+        (Datum::Text(a), Datum::Text(b)) | (Datum::Json(a), Datum::Json(b))
+            if Arc::ptr_eq(a, b) =>
+        {
+            return true;
+        }
+        (Datum::Jsonb(Jsonb::Array(a)), Datum::Jsonb(Jsonb::Array(b))) if Arc::ptr_eq(a, b) => {
+            return true;
+        }
+        (Datum::Jsonb(Jsonb::Object(a)), Datum::Jsonb(Jsonb::Object(b))) if Arc::ptr_eq(a, b) => {
+            return true;
+        }
+        _ => {}
+    }
     let is_plain =
         matches!(a, Datum::Text(_) | Datum::Packed(_) | Datum::Bool(_)) || a.as_i64().is_some();
     a == b && (is_plain || format!("{a:?}") == format!("{b:?}"))

@@ -44,6 +44,8 @@ const TOTAL: [&str; 16] = [
 ];
 /// Those that fail only for a wrong pattern or type, which is their second argument.
 const MATCHING: [&str; 5] = ["op !~", "op !~*", "op ~", "op ~*", "pg_input_is_valid"];
+/// The same for LIKE ANY and its kin, whose patterns are the third.
+const MATCHING_ANY: &str = "op pattern any";
 /// Calls that fail only by overflow. They are computed for all rows, which is faster than to pick some.
 const ARITHMETIC: [&str; 3] = ["op +", "op -", "op *"];
 
@@ -103,11 +105,12 @@ fn is_total(call: &ScalarFunction) -> bool {
     }
     FunctionUdf::of(&call.func).is_some_and(|own| {
         let name = &own.function.name;
-        let has_fixed_pattern = || !call.args[1..].iter().any(reads_rows);
+        let is_fixed_from = |first: usize| !call.args[first..].iter().any(reads_rows);
         own.function.callee.is_none()
             && !own.argument_types.contains(&SqlType::Bytea)
             && (CONTAINMENT.contains(name)
                 || TOTAL.contains(name)
-                || MATCHING.contains(name) && has_fixed_pattern())
+                || MATCHING.contains(name) && is_fixed_from(1)
+                || *name == MATCHING_ANY && is_fixed_from(2))
     })
 }

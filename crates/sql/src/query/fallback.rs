@@ -30,7 +30,7 @@ pub(super) fn applies(error: &Error, query: &AnalyzedQuery, context: &StatementC
     let is_repeatable = query.volatility != Volatility::Volatile
         && !query.has_effects
         && context.queue.is_none()
-        && context.parts.is_none();
+        && !context.parts.as_ref().is_some_and(|it| it.keeps_rows());
     may_be_avoided
         && is_repeatable
         && context.settings.executor == Executor::Auto

@@ -45,6 +45,19 @@ impl<'p> Binder<'p> {
         if let Some(links) = super::concatenation::long_chain(left, op, right) {
             return self.joined_by_halves(&links, site);
         }
+        // COLLATE binds to the path, which stays without a type, and the result takes it over.
+        if let ast::Expr::Collate { expr, collation } = right
+            && matches!(**expr, ast::Expr::Value(_))
+        {
+            match op {
+                ast::BinaryOperator::HashArrow => return self.binary(left, op, expr, site),
+                ast::BinaryOperator::HashLongArrow => {
+                    let (left, op, right) = (Box::new(left.clone()), op.clone(), expr.clone());
+                    return self.collate(&ast::Expr::BinaryOp { left, op, right }, collation, site);
+                }
+                _ => {}
+            }
+        }
         let written = (Some(left), op, right);
         let (left, right) = (self.expr(left, site)?, self.expr(right, site)?);
         if let Some(found) = self.written_operator(written, &[&left.ty, &right.ty], site.scope)? {

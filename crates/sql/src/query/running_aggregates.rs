@@ -4,9 +4,9 @@
 //! quadratic time and memory, so the routine runs once for each partition:
 //!
 //! ```text
-//!   gather: all inputs, at the partition's first row ──► routine: the result after each ──► deal: to each row that of its frame
+//!   gather: all inputs, at the partition's first row ──► routine: the result where a frame ends ──► deal: to each row that of its frame
 //! ```
-//! A frame is known by how many rows it counts.
+//! A frame is known by how many rows it counts. Among the gathered inputs a NULL marks its end, so the final function sees no other state.
 
 use super::binder::Binder;
 use super::errors::external;
@@ -24,6 +24,7 @@ use datafusion::logical_expr::{
     Case, Expr, PartitionEvaluator, Signature, Volatility, WindowFrame, WindowFrameBound,
     WindowFunctionDefinition, WindowUDF, WindowUDFImpl, lit,
 };
+use rustc_hash::FxHashSet;
 use sqlparser::ast;
 use std::sync::Arc;
 use types::{Array, CompositeType, Datum, Result, SqlType};
@@ -96,7 +97,10 @@ impl Binder<'_> {
             Some(filter) => Typed::new(super::aggregates::null_unless(filter, row.expr), row.ty),
             None => row,
         };
-        let gathered = Step::Gather.call(vec![row.expr], (row.ty, inputs.clone()), &count.params);
+        let params = count.params.clone();
+        let count = Expr::WindowFunction(Box::new(count));
+        let end = if is_whole { lit(0_i64) } else { count.clone() };
+        let gathered = Step::Gather.call(vec![row.expr, end], (row.ty, inputs.clone()), &params);
         let result = CompositeType::anonymous(vec![("f1".into(), returns.clone())]);
         let callee = &mut resolved.callee;
         callee.routine = Arc::new(crate::ddl::running_aggregate(&callee.routine, is_whole));
@@ -109,8 +113,6 @@ impl Binder<'_> {
         resolved.arguments = vec![Typed::new(gathered, inputs)];
         let results = self.routine_call(resolved, site)?;
 
-        let params = count.params.clone();
-        let count = Expr::WindowFunction(Box::new(count));
         let place = if is_whole { lit(1_i64) } else { count.clone() };
         let dealt = Step::Deal.call(
             vec![results.expr, place],
@@ -143,11 +145,18 @@ pub(super) fn is_innermost_window(expr: &Expr) -> bool {
     matches!(expr, Expr::WindowFunction(call) if !call.params.args.iter().any(has_window))
 }
 
-/// What [`GATHER`] gives at the first row. Rows that the filter has left out are NULL.
-pub(crate) fn gathered(rows: impl Iterator<Item = Datum>, array: &SqlType) -> Datum {
+/// What [`GATHER`] gives at the first row. Rows that the filter has left out are NULL. `ends`: how many rows the frames count.
+pub(crate) fn gathered(
+    rows: impl Iterator<Item = Datum>,
+    ends: impl Iterator<Item = Datum>,
+    array: &SqlType,
+) -> Datum {
     let element = array.element_type().unwrap_or(SqlType::Record);
-    let rows = rows.filter(|it| !it.is_null()).collect();
-    Datum::Array(Arc::new(Array::from_elements(element, rows)))
+    let ends = FxHashSet::from_iter(ends.filter_map(|it| it.as_i64()));
+    let marked =
+        |(count, row)| std::iter::once(row).chain(ends.contains(&count).then_some(Datum::Null));
+    let rows = (1..).zip(rows.filter(|it| !it.is_null())).flat_map(marked);
+    Datum::Array(Arc::new(Array::from_elements(element, rows.collect())))
 }
 
 /// What [`DEAL`] gives at a row.
@@ -207,9 +216,11 @@ impl Function {
     fn values(&self, arguments: &[ArrayRef]) -> Result<Vec<Datum>> {
         let (first, rows) = (&arguments[0], 0..arguments[0].len());
         let value = |row| datum_at(first, row, &self.types.0);
+        let count = |row| datum_at(&arguments[1], row, &SqlType::Int8);
         if self.step == Step::Gather {
             let inputs = rows.clone().map(value).collect::<Result<Vec<_>>>()?;
-            let all = gathered(inputs.into_iter(), &self.types.1);
+            let ends = rows.clone().map(count).collect::<Result<Vec<_>>>()?;
+            let all = gathered(inputs.into_iter(), ends.into_iter(), &self.types.1);
             let others = std::iter::repeat(Datum::Null);
             return Ok(std::iter::once(all)
                 .chain(others)
@@ -219,13 +230,7 @@ impl Function {
         // Rows that sort alike may have changed places.
         let results = rows.clone().find(|row| first.is_valid(*row));
         let results = results.map_or(Ok(Datum::Null), value)?;
-        let at = |row| {
-            Ok(dealt(
-                &results,
-                &datum_at(&arguments[1], row, &SqlType::Int8)?,
-            ))
-        };
-        rows.map(at).collect()
+        rows.map(|row| Ok(dealt(&results, &count(row)?))).collect()
     }
 }
 

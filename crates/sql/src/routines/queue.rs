@@ -127,7 +127,8 @@ impl StatementContext {
 
     /// This context with those definitions, for functions that read the catalog. `None`: there are none.
     pub fn after_definitions(&self) -> Option<StatementContext> {
-        let catalog = self.with_definitions(|defined| Arc::clone(&defined.catalog))?;
+        let newest = self.with_definitions(|defined| Arc::clone(&defined.catalog))?;
+        let catalog = self.catalog_before_calls().unwrap_or(newest);
         let session = Arc::new(SessionContext {
             catalog,
             ..SessionContext::clone(&self.session)

@@ -169,6 +169,9 @@ pub enum Step {
         is_lazy: bool,
         /// The rows are kept for one round of the recursion that has this place in `Made::rounds`.
         round: Option<usize>,
+        /// Slots from outside that the input reads, other than working tables. The rows are kept while those keep their values, and
+        /// only once loops have read all of them with these values.
+        outer: Vec<Slot>,
     },
 }
 

@@ -2,7 +2,8 @@
 
 use super::optimize::memo::Memo;
 use super::plan::{Order, Source, Step};
-use super::value::{Conditions, Slot};
+use super::value::{Conditions, Slot, Value};
+use crate::direct::Scalar;
 use crate::direct::derived::Definitions;
 use crate::statistics::TableStatistics;
 use crate::table_codec::TableCodec;
@@ -112,6 +113,35 @@ impl Relation {
                 input.has_table()
             }
             Kind::Union(parts, _) => parts.iter().any(|(part, _)| part.has_table()),
+        }
+    }
+
+    /// Whether it is the rows of one function and nothing more, so that no condition spares it any work or error.
+    pub fn is_plain_set(&self) -> bool {
+        let is_field = |it: &Scalar| match it {
+            Scalar::Call { function, .. } => function.name == "record field",
+            other => matches!(other, Scalar::Column(_) | Scalar::Constant(_)),
+        };
+        match &self.kind {
+            Kind::Join(join) => {
+                let is_set = |it: &Member| it.optional.is_none() && it.relation.is_plain_set();
+                join.conditions.is_empty() && matches!(&join.members[..], [only] if is_set(only))
+            }
+            Kind::Step(Step::Compute(values), input) => {
+                let computes = |it: &Scalar| it.any(&mut |part| !is_field(part));
+                let is_plain = |it: &Value| it.subqueries.is_empty() && !computes(&it.scalar);
+                values.iter().all(|(_, it)| is_plain(it)) && input.is_plain_set()
+            }
+            Kind::Step(Step::Unnest { .. }, input) => input.is_one_row(),
+            _ => false,
+        }
+    }
+
+    fn is_one_row(&self) -> bool {
+        match &self.kind {
+            Kind::Join(join) => join.members.is_empty(),
+            Kind::Step(Step::Compute(_), input) => input.is_one_row(),
+            _ => false,
         }
     }
 

@@ -3,6 +3,8 @@
 use super::traces::{SAMPLE_RATE, TRACEPARENT};
 use crate::admission::limits::{MAX_QUERY_MEMORY, MAX_QUEUE_TIME, MAX_STATEMENTS, PRIORITY};
 use crate::monitor::log::{AUDIT_SETTING, CLASS_NAMES, LONG_TRANSACTION_TIME, SLOW_STATEMENT_TIME};
+use rustc_hash::FxHashMap;
+use std::sync::LazyLock;
 
 /// What values a parameter takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -313,7 +315,15 @@ pub fn is_effective(definition: &Definition) -> bool {
 
 /// Finds a parameter by its lower-case name.
 pub fn definition(name: &str) -> Option<&'static Definition> {
-    definitions().find(|definition| definition.name == name)
+    // A routine with a SET of its own asks for some forty at each call.
+    static BY_NAME: LazyLock<FxHashMap<&str, &Definition>> = LazyLock::new(|| {
+        let mut by_name = FxHashMap::default();
+        for definition in definitions() {
+            by_name.entry(definition.name).or_insert(definition);
+        }
+        by_name
+    });
+    BY_NAME.get(name).copied()
 }
 
 /// PostgreSQL spells three of them with capitals.

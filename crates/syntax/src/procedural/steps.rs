@@ -230,11 +230,14 @@ impl Reader<'_> {
         self.open_scope(None, false);
         let mut subject = None;
         if !self.at(K::When) {
-            let text = format!("({}) AS value", self.text_until(&["when"])?);
-            subject = Some((
-                self.fragment(&text, true)?,
-                self.add_variable("case", Declared::Record),
-            ));
+            let text = self.text_until(&["when"])?;
+            // As any expression of a body, it may have a FROM.
+            let value = self
+                .fragment(&format!("({text}) AS value"), true)
+                .or_else(|error| {
+                    (self.fragment(&format!("(SELECT {text}) AS value"), true)).or(Err(error))
+                })?;
+            subject = Some((value, self.add_variable("case", Declared::Record)));
         }
         let mut branches = Vec::new();
         while self.eat(K::When) {

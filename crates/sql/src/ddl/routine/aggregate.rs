@@ -88,7 +88,7 @@ enum Results {
     One,
     /// The same as the only row of an array.
     Last,
-    /// An array of rows, with the result after each input.
+    /// An array with a place for each input, which has the result if a NULL follows that input.
     Each,
 }
 
@@ -145,8 +145,10 @@ fn body(routine: &Routine, aggregate: &Aggregate, strict: bool, results: Results
         Results::Each => (
             " results ALIAS FOR $0; counted int := 0;",
             format!(
-                "FOREACH input IN ARRAY inputs LOOP IF NOT {strict} OR input IS NOT NULL THEN {step} END IF; \
-                 counted := counted + 1; results[counted] := ROW({result}); END LOOP; RETURN results;"
+                "FOREACH input IN ARRAY inputs LOOP \
+                 IF pg_catalog.num_nulls(input) = 1 THEN results[counted] := ROW({result}); CONTINUE; END IF; \
+                 IF NOT {strict} OR input IS NOT NULL THEN {step} END IF; \
+                 counted := counted + 1; results[counted] := NULL; END LOOP; RETURN results;"
             ),
         ),
     };

@@ -161,6 +161,12 @@ impl Planner<'_> {
             return self.hashed(relation, conditions, false);
         }
         let repeated = super::with_stack(|| self.for_each_loop(relation, conditions, demand));
+        if let Some(Node { estimate, .. }) = repeated
+            && self.is_hashed_for_outer_row(relation, conditions, demand)
+        {
+            let lazy = self.hashed(relation, conditions, true);
+            return lazy.map(|lazy| Node { estimate, ..lazy }).or(repeated);
+        }
         let may_keep = demand.loops > 1.0
             && demand.order.is_empty()
             && relation.reads.is_empty()
@@ -213,6 +219,35 @@ impl Planner<'_> {
             && conditions.iter().any(is_lookup)
             && !relation.has_table()
             && self.is_of_round(relation)
+    }
+
+    /// Whether rows that are made of an outer row, as by `unnest`, are looked up by something else. Their number is always a guess.
+    fn is_hashed_for_outer_row(
+        &self,
+        relation: &Relation,
+        conditions: &[Arc<Value>],
+        demand: Demand<'_>,
+    ) -> bool {
+        let own = &relation.slots;
+        let is_other = |slot: &Slot| !own.contains(slot) && !relation.reads.contains(slot);
+        let is_lookup = |it: &Arc<Value>| it.sides(own).is_some() && it.reads.iter().any(is_other);
+        // Keys, and conditions on its own slots, are computed for all rows.
+        let needs_no_guard = |it: &Arc<Value>| {
+            let stays_above =
+                it.sides(own).is_none() && it.reads.iter().any(|it| !own.contains(it));
+            it.risk == Risk::None || conditions.len() == 1 || stays_above
+        };
+        demand.loops > 1.0
+            && demand.order.is_empty()
+            && !relation.reads.is_empty()
+            // No rows are pulled.
+            && !self.made.calls_routines
+            && self.made.sites.is_empty()
+            && conditions.iter().any(is_lookup)
+            && conditions.iter().all(needs_no_guard)
+            && relation.is_plain_set()
+            && !self.is_volatile(relation)
+            && self.innermost_round(&relation.reads).is_none()
     }
 
     /// Conditions that are the same for all rows are tested before any is read.
@@ -341,6 +376,7 @@ impl Planner<'_> {
                     probes,
                     is_lazy,
                     round: self.innermost_round(&relation.reads),
+                    outer: Vec::from_iter(relation.reads.iter().copied().filter(|_| is_lazy)),
                 },
                 estimate,
             )

@@ -214,7 +214,9 @@ impl Planner<'_> {
         demand: Demand<'_>,
         mut work: f64,
     ) -> Option<Node> {
-        let is_known = |it: &Subquery| it.is_value_without(&relation.slots);
+        // Each part tests the alternatives before it once more.
+        let is_repeatable = self.made.volatile.is_empty() && self.made.sites.is_empty();
+        let is_known = |it: &Subquery| is_repeatable || it.is_value_without(&relation.slots);
         let or_within = |most: usize| {
             let mut usable = conditions
                 .iter()

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use types::{Datum, SqlType};
 
 /// How many times its rows the loops of a lazy hash table read before it is made.
-const LAZY_PASSES: f64 = 2.0;
+pub(super) const LAZY_PASSES: f64 = 2.0;
 
 /// The numbers of rows by the [`hash_of`] their keys. Whether the keys are equal is still to be tested.
 pub type HashIndex = FxHashMap<u64, SmallVec<[u32; 4]>>;
@@ -31,7 +31,7 @@ pub struct Rows {
 pub struct Table {
     pub rows: Rows,
     index: HashIndex,
-    /// Of the result of a query: the values that it is [kept for](crate::rows::plan::Output::kept_for).
+    /// The values that it is [kept for](crate::rows::plan::Output::kept_for).
     pub outer_values: Vec<Datum>,
 }
 
@@ -117,15 +117,21 @@ impl Table {
 impl Output {
     /// The present values of the slots that its result is [kept for](Output::kept_for).
     pub(super) fn outer_values(&self, slots: &[Datum]) -> Vec<Datum> {
-        let outer = self.kept_for.iter().flatten();
-        outer.map(|slot| slots[*slot].clone()).collect()
+        values_of(self.kept_for.as_deref().unwrap_or_default(), slots)
     }
 
     /// Whether a result that was made with these outer values still holds.
     pub(super) fn is_kept_for(&self, values: &[Datum], slots: &[Datum]) -> bool {
-        let mut pairs = self.kept_for.iter().flatten().zip(values);
-        pairs.all(|(slot, value)| is_identical(&slots[*slot], value))
+        have_values(self.kept_for.as_deref().unwrap_or_default(), values, slots)
     }
+}
+
+fn values_of(outer: &[Slot], slots: &[Datum]) -> Vec<Datum> {
+    outer.iter().map(|slot| slots[*slot].clone()).collect()
+}
+
+fn have_values(outer: &[Slot], values: &[Datum], slots: &[Datum]) -> bool {
+    (outer.iter().zip(values)).all(|(slot, value)| is_identical(&slots[*slot], value))
 }
 
 /// Whether these keys among the slots are not distinct from the values.
@@ -207,11 +213,22 @@ impl<'e> Execution<'e> {
         flow
     }
 
+    /// Of a hash table's input, with the present values of its outer slots. What was kept for others is dropped.
+    pub(super) fn complete_passes(&mut self, node: &Node, outer: &[Slot]) -> u32 {
+        match &self.states[node.id] {
+            State::Table(table) if have_values(outer, &table.outer_values, &self.slots) => u32::MAX,
+            State::Passes(values, passes) if have_values(outer, values, &self.slots) => *passes,
+            _ => {
+                self.states[node.id] = State::Passes(values_of(outer, &self.slots), 0);
+                0
+            }
+        }
+    }
+
     pub(super) fn probe(
         &mut self,
         node: &Node,
-        keys: &[Scalar],
-        probes: &[Scalar],
+        (keys, probes, outer): (&[Scalar], &[Scalar], &[Slot]),
         input: &Node,
         consumer: Consumer<'_, 'e>,
     ) -> Flow {
@@ -219,6 +236,7 @@ impl<'e> Execution<'e> {
             State::Table(table) => Arc::clone(table),
             _ => {
                 let mut table = Table::new(node.slots.len());
+                table.outer_values = values_of(outer, &self.slots);
                 self.run(input, &mut |it| {
                     it.add(&mut table, it.hash(keys)?, &node.slots)
                 })?;
@@ -227,6 +245,10 @@ impl<'e> Execution<'e> {
                 table
             }
         };
+        // A probe may fail, and a loop over no rows would not compute it.
+        if table.rows.count == 0 {
+            return Ok(());
+        }
         for number in table.numbers(self.hash(probes)?) {
             self.restore(&node.slots, table.rows.get(number))?;
             consumer(self)?;

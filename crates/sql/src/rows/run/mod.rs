@@ -114,6 +114,8 @@ enum State {
     /// Its expressions, with their constant parts computed.
     Folded(Arc<[Scalar]>),
     Table(Arc<Table>),
+    /// So many loops have read all rows of a hash table's input with these outer values.
+    Passes(Vec<Datum>, u32),
     /// The last key that a scan has looked up without a cursor, and its row.
     Found(Vec<u8>, Option<txn::kv::Value>),
 }
@@ -464,10 +466,27 @@ impl<'e> Execution<'e> {
                 is_presorted: true,
             } => self.presorted_window(&node.slots, window, input, consumer),
             Step::Window { window, .. } => self.window(&node.slots, window, input, consumer),
+            Step::Hash {
+                keys,
+                probes,
+                outer,
+                ..
+            } if !outer.is_empty() => match self.complete_passes(node, outer) {
+                passes if f64::from(passes) < kept::LAZY_PASSES => {
+                    self.run(input, consumer)?;
+                    if let State::Passes(_, passes) = &mut self.states[node.id] {
+                        *passes += 1;
+                    }
+                    Ok(())
+                }
+                _ => self.probe(node, (keys, probes, outer), input, consumer),
+            },
             Step::Hash { is_lazy: true, .. } if self.may_pass(node, input) => {
                 self.pass(node, input, consumer)
             }
-            Step::Hash { keys, probes, .. } => self.probe(node, keys, probes, input, consumer),
+            Step::Hash { keys, probes, .. } => {
+                self.probe(node, (keys, probes, &[]), input, consumer)
+            }
         }
     }
 

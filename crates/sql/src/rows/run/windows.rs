@@ -164,8 +164,8 @@ impl<'e> Execution<'e> {
             WindowFunction::Tile => positive(argument(0, 0), "ntile", SqlState(*b"22014"))?
                 .map(|tiles| Datum::Int8(tile(at, partition.len(), tiles) as i64 + 1)),
             WindowFunction::Gather => (at == 0).then(|| {
-                let rows = (0..partition.len()).filter_map(|row| argument(row, 0));
-                gathered(rows, &self.types[window.slot])
+                let all = |place| (0..partition.len()).filter_map(move |row| argument(row, place));
+                gathered(all(0), all(1), &self.types[window.slot])
             }),
             WindowFunction::Deal => {
                 // Rows that sort alike may have changed places.

@@ -8,6 +8,7 @@ use crate::context::StatementContext;
 use crate::direct::{Scalar, copy};
 use crate::functions::ArgType;
 use crate::functions::forms::assign_member;
+use crate::functions::operators::concatenate;
 use crate::query::casts::{cast_datum, format_context, format_with_names};
 use crate::query::coerce::{CastContext, can_cast};
 use crate::query::element_assignment::not_sliced;
@@ -102,34 +103,41 @@ impl Machine<'_> {
 
     /// `array[i] := value`, or `array := array || value` without a copy of the array. `false`: the assignment is another one, and
     /// nothing is done.
-    pub fn set_element(&mut self, target: &Target, value: &Planned) -> Result<bool> {
-        let Some((at, element)) = self.element_and_place(target, value) else {
+    pub fn change_array(&mut self, target: &Target, value: &Planned) -> Result<bool> {
+        let Some((place, part)) = self.place_and_part(target, value) else {
             return Ok(false);
         };
         let mut item = Datum::Null;
-        element.eval_into(&mut item, &[], &self.values, &self.ctx)?;
-        if let Datum::Array(array) = &mut self.values[target.variable] {
-            put_element(array, &[at], &item, &self.ctx)?;
+        part.eval_into(&mut item, &[], &self.values, &self.ctx)?;
+        match (&mut self.values[target.variable], place, &item) {
+            (Datum::Array(array), Place::Element(at), _) => {
+                put_element(array, &[at], &item, &self.ctx)?
+            }
+            (Datum::Array(array), Place::Tail, Datum::Array(tail)) => {
+                put_tail(array, tail, &self.ctx)?
+            }
+            // NULL adds nothing.
+            _ => {}
         }
         Ok(true)
     }
 
-    fn element_and_place<'p>(
+    fn place_and_part<'p>(
         &self,
         target: &Target,
         value: &'p Planned,
-    ) -> Option<(i32, &'p Scalar)> {
+    ) -> Option<(Place, &'p Scalar)> {
         let (of, scalar) = (&self.code.types[target.variable], value.scalar.as_ref()?);
         let (Datum::Array(array), SqlType::Array(element)) = (&self.values[target.variable], of)
         else {
             return None;
         };
-        match (&target.path[..], scalar, &array.dims[..]) {
+        match (&target.path[..], scalar) {
             _ if !self.code.domains.is_empty() => None,
-            ([Access::Subscript(at)], _, _) if **element == *value.value_type() => {
+            ([Access::Subscript(at)], _) if **element == *value.value_type() => {
                 let at = self.computed(*at).filter(|it| it.is_integer)?;
                 let at = at.scalar.as_ref()?.integer(&[], &self.values)?;
-                Some((at.try_into().ok()?, scalar))
+                Some((Place::Element(at.try_into().ok()?), scalar))
             }
             (
                 [],
@@ -138,20 +146,22 @@ impl Machine<'_> {
                     arguments,
                     ..
                 },
-                [dimension],
             ) => {
-                let [Scalar::Parameter(variable), element] = &arguments[..] else {
+                let [Scalar::Parameter(variable), part] = &arguments[..] else {
                     return None;
                 };
                 let appends = *variable == target.variable
-                    && matches!(function.name, "op ||" | "array_append")
-                    && matches!(
-                        function.arguments[..],
-                        [ArgType::AnyArray, ArgType::AnyElement]
-                    )
+                    && matches!(function.name, "op ||" | "array_append" | "array_cat")
                     && value.value_type() == of;
-                let at = dimension.lower_bound.checked_add(dimension.len)?;
-                appends.then_some((at, element))
+                let place = match (&function.arguments[..], &array.dims[..]) {
+                    _ if !appends => return None,
+                    ([ArgType::AnyArray, ArgType::AnyElement], [dimension]) => {
+                        Place::Element(dimension.lower_bound.checked_add(dimension.len)?)
+                    }
+                    ([ArgType::AnyArray, ArgType::AnyArray], [_, ..]) => Place::Tail,
+                    _ => return None,
+                };
+                Some((place, part))
             }
             _ => None,
         }
@@ -463,6 +473,37 @@ fn put_element(
         }
     }
     Ok(())
+}
+
+/// `array || tail`, in place where the tail is rows of the array, or one of them.
+fn put_tail(array: &mut Arc<Array>, tail: &Arc<Array>, ctx: &StatementContext) -> Result<()> {
+    let count = array.elements.len() + tail.elements.len();
+    let _held = match count > array.elements.capacity() {
+        true => ctx.large_values.hold(count * size_of::<Datum>())?,
+        false => None,
+    };
+    let rows = match (&array.dims[..], &tail.dims[..]) {
+        ([_, row @ ..], [rows, other @ ..]) if row == other => Some(rows.len),
+        ([_, row @ ..], other @ [_, ..]) if row == other => Some(1),
+        _ => None,
+    };
+    match rows.filter(|_| count <= types::array::MAX_ELEMENTS) {
+        Some(rows) => {
+            let array = Arc::make_mut(array);
+            array.elements.extend_from_slice(&tail.elements);
+            array.dims[0].len += rows;
+        }
+        None => *array = concatenate(array, tail)?,
+    }
+    Ok(())
+}
+
+/// What an assignment changes in an array.
+#[derive(Clone, Copy)]
+enum Place {
+    Element(i32),
+    /// Another array is put behind it.
+    Tail,
 }
 
 /// The rest of the way into a variable, with the values of its subscripts.

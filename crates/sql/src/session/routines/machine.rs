@@ -193,7 +193,7 @@ impl<'c> Machine<'c> {
             Op::Assign(target) if self.code.takes_as_it_is(target, of) => {
                 scalar.assign(&mut self.values, target.variable, &self.ctx)?
             }
-            Op::Assign(target) if self.set_element(target, planned)? => {}
+            Op::Assign(target) if self.change_array(target, planned)? => {}
             Op::ReturnNext if *of == self.code.callee.returns => {
                 self.add_to_set(scalar.eval(&[], &self.values, &self.ctx)?)?
             }
