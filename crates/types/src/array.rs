@@ -21,6 +21,16 @@ impl ArrayDim {
     pub fn upper_bound(&self) -> i32 {
         self.lower_bound.saturating_add(self.len - 1)
     }
+
+    /// With `more` places at its end; 54000 if their subscripts are too large.
+    pub fn grown(self, more: i32) -> Result<ArrayDim> {
+        let len = self.len.checked_add(more).ok_or_else(too_large)?;
+        if self.lower_bound.checked_add(len).is_none() {
+            let message = format!("array lower bound is too large: {}", self.lower_bound);
+            return Err(Error::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+        }
+        Ok(ArrayDim { len, ..self })
+    }
 }
 
 pub type ArrayDims = SmallVec<[ArrayDim; 1]>;
@@ -339,7 +349,7 @@ impl Array {
         let mut result = self.clone();
         result.elements.push(value);
         match result.dims.first_mut() {
-            Some(dim) => dim.len += 1,
+            Some(dim) => *dim = dim.grown(1)?,
             None => result.dims.push(ArrayDim {
                 len: 1,
                 lower_bound: 1,
@@ -398,7 +408,7 @@ impl Array {
         if self.elements.len() + other.elements.len() > MAX_ELEMENTS {
             return Err(too_large());
         }
-        dims[0].len = dims[0].len.checked_add(added).ok_or_else(too_large)?;
+        dims[0] = dims[0].grown(added)?;
         let elements = self
             .elements
             .iter()

@@ -24,8 +24,7 @@ impl Session {
         declaration: &Prepared,
         params: &[Datum],
     ) -> Result<&'static str> {
-        let hold = options.hold;
-        if !hold && !self.counts_as_block() {
+        if !options.hold && !self.counts_as_block() {
             return Err(Error::new(
                 SqlState::NO_ACTIVE_SQL_TRANSACTION,
                 "DECLARE CURSOR can only be used in transaction blocks",
@@ -34,22 +33,14 @@ impl Session {
         self.require_free_cursor_name(name)?;
         let text: Arc<str> = query.to_string().into();
         let statement = Statement::Query(Box::new(query.clone()));
-        let prepared: Arc<Prepared> =
-            Arc::new(self.plan(text, statement, declaration.declared_types())?);
-        prepared.check_populated()?;
-        let rows = match self.traced(query, &prepared, hold, params).await? {
-            Some(rows) => rows,
-            None => match Box::pin(self.run_query(prepared, params, None)).await? {
-                Response::Rows { set, .. } => Source::new(set),
-                _ => return Err(Error::internal("a query gave no rows")),
-            },
-        };
+        let prepared = Arc::new(self.plan(text, statement, declaration.declared_types())?);
+        let rows = self.cursor_rows(&prepared, options.hold, params).await?;
         self.add_cursor(name, options, rows, &declaration.text);
         Ok("DECLARE CURSOR")
     }
 
-    /// Runs a statement that gives rows and is no query, such as a change with RETURNING, and keeps them in a cursor.
-    pub(super) async fn open_result(
+    /// OPEN in a routine, whose statement has a plan already. It may also be a change with RETURNING, which runs at once.
+    pub(super) async fn open_cursor(
         &mut self,
         name: &str,
         options: CursorOptions,
@@ -57,11 +48,31 @@ impl Session {
         params: &[Datum],
     ) -> Result<()> {
         self.require_free_cursor_name(name)?;
-        let Response::Rows { set, .. } = self.dispatch(Arc::clone(prepared), params).await? else {
-            return Err(Error::internal("a statement with columns gave no rows"));
-        };
-        self.add_cursor(name, options, Source::new(set), &prepared.text);
+        let rows = self.cursor_rows(prepared, options.hold, params).await?;
+        self.add_cursor(name, options, rows, &prepared.text);
         Ok(())
+    }
+
+    async fn cursor_rows(
+        &mut self,
+        prepared: &Arc<Prepared>,
+        hold: bool,
+        params: &[Datum],
+    ) -> Result<Source> {
+        let response = match &prepared.statement {
+            Statement::Query(query) => {
+                prepared.check_populated()?;
+                if let Some(rows) = self.traced(query, prepared, hold, params).await? {
+                    return Ok(rows);
+                }
+                Box::pin(self.run_query(Arc::clone(prepared), params, None)).await?
+            }
+            _ => self.dispatch(Arc::clone(prepared), params).await?,
+        };
+        match response {
+            Response::Rows { set, .. } => Ok(Source::new(set)),
+            _ => Err(Error::internal("a statement with columns gave no rows")),
+        }
     }
 
     fn add_cursor(&mut self, name: &str, options: CursorOptions, rows: Source, text: &Arc<str>) {
@@ -102,10 +113,11 @@ impl Session {
         hold: bool,
         params: &[Datum],
     ) -> Result<Option<Source>> {
-        let Some(columns) = prepared.columns.clone().filter(|_| !hold) else {
+        let may_be_traced = !hold && !prepared.calls.needs_session;
+        let Some(columns) = prepared.columns.clone().filter(|_| may_be_traced) else {
             return Ok(None);
         };
-        let Some(traced) = self.trace(query, &prepared.declared, params)? else {
+        let Some(traced) = self.trace(query, &prepared.declared_types(), params)? else {
             return Ok(None);
         };
         self.ensure_active();

@@ -176,7 +176,14 @@ impl Planner<'_> {
         let batch_rows = self.made.batch_rows[&own.start];
         if work >= SHORT_SCAN {
             if demand.order.is_empty() {
-                nodes.push(self.by_alternatives(relation, conditions, demand, work));
+                let apart = self.by_alternatives(relation, conditions, demand, work);
+                // Its indexes know more of the rows. A scan must not count on finding enough of them early.
+                if let Some(apart) = apart.as_ref().filter(|_| demand.rows.is_finite()) {
+                    for node in nodes.iter_mut().flatten() {
+                        node.estimate.rows = node.estimate.rows.min(apart.estimate.rows);
+                    }
+                }
+                nodes.push(apart);
             } else if let Some(node) = self.with_ties_apart(relation, all, conditions, demand) {
                 // The estimates of the others know nothing of the rows that they pass over.
                 nodes = vec![Some(node)];

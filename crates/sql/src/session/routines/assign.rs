@@ -271,8 +271,11 @@ impl Machine<'_> {
                 let own = own.iter().map(|(value, of)| self.position(value, of));
                 let own = own.collect::<Result<SmallVec<[i32; 2]>>>()?;
                 if whole.is_null() {
-                    *whole =
-                        Datum::Array(Arc::new(Array::from_elements(element.clone(), Vec::new())));
+                    // It stays NULL if the assignment fails.
+                    let mut new = Datum::Array(Arc::new(Array::from_elements(element, Vec::new())));
+                    self.put(&mut new, of, part, value, from)?;
+                    *whole = new;
+                    return Ok(());
                 }
                 let Datum::Array(array) = whole else {
                     return Err(Error::internal(
@@ -463,9 +466,9 @@ fn put_element(
                 true => hold()?,
                 false => None,
             };
+            array.dims[0] = array.dims[0].grown(1)?;
             array.elements.push(Datum::Null);
             copy(&mut array.elements[at], item);
-            array.dims[0].len += 1;
         }
         _ => {
             let _held = hold()?;
@@ -490,8 +493,8 @@ fn put_tail(array: &mut Arc<Array>, tail: &Arc<Array>, ctx: &StatementContext) -
     match rows.filter(|_| count <= types::array::MAX_ELEMENTS) {
         Some(rows) => {
             let array = Arc::make_mut(array);
+            array.dims[0] = array.dims[0].grown(rows)?;
             array.elements.extend_from_slice(&tail.elements);
-            array.dims[0].len += rows;
         }
         None => *array = concatenate(array, tail)?,
     }

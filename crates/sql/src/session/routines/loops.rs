@@ -315,15 +315,10 @@ impl<'s> Frame<'s> {
             scroll: open.scroll,
             binary: false,
         };
-        if let Statement::Query(query) = &prepared.statement {
-            (self
-                .session
-                .run_declare(&name, options, query, &prepared, &params))
-            .await?;
-        } else {
+        if !matches!(prepared.statement, Statement::Query(_)) {
             self.admit(&prepared)?;
-            (self.session.open_result(&name, options, &prepared, &params)).await?;
         }
+        (self.session.open_cursor(&name, options, &prepared, &params)).await?;
         self.set(
             open.cursor,
             Datum::Text(name.as_str().into()),
