@@ -287,7 +287,7 @@ fn a_lease_follows_its_clients_at_no_cost_to_their_transactions() {
     assert_eq!(failures.load(Ordering::Relaxed), 0);
 }
 
-/// The successor's election lasts longer than the pauses between the followers' applies, and no other replica stands meanwhile.
+/// The successor's election takes two slow syncs, and no other replica stands meanwhile.
 #[test]
 fn busy_leases_go_around_over_slow_disks_and_no_transaction_fails() {
     let mut world = World::for_load(3, |_| {});
@@ -304,7 +304,9 @@ fn busy_leases_go_around_over_slow_disks_and_no_transaction_fails() {
         world.strike(Fault::HandOver { node: *node });
         for _ in 0..20 {
             for node in nodes.iter().copied() {
-                let (sync, nanos) = (true, 30 * MILLI);
+                // In turn each is the slowest, and hears of the election while it syncs.
+                let pace = (u64::from(node.0) + turn / 3) % 3;
+                let (sync, nanos) = (true, [5, 30, 60][pace as usize] * MILLI);
                 world.strike(Fault::Stall { node, sync, nanos });
             }
             world.pass(15 * MILLI);
