@@ -21,6 +21,12 @@ impl LogWriter {
             let concerned = self.members.iter().filter(|(_, member)| !member.is_alone());
             self.touched.extend(concerned.map(|(shard, _)| *shard));
         }
+        if fitness != Fitness::Fit {
+            // Heartbeats measure its disk and its clock anew. Without replicas it would send none, and be given no replica for ever.
+            for peer in &self.connected {
+                self.liveness.ask(*peer);
+            }
+        }
     }
 
     /// A leader that should not lead hands over: to who is up to date, and if that does not come about, to the

@@ -45,6 +45,18 @@ fn a_store_whose_disk_was_full_when_a_replica_left_takes_it_back() {
     }
 }
 
+/// Found by this seed: a new node's disk stalled before it had a replica. It was never measured again, so no shard was repaired.
+#[test]
+fn a_store_without_replicas_is_fit_again_after_a_stall() {
+    let options = Options {
+        races: true,
+        ..Options::default()
+    };
+    if let Err(violation) = run(532, &options) {
+        panic!("{violation}");
+    }
+}
+
 #[test]
 fn one_seed_is_one_trace() {
     for seed in [1, 77] {
