@@ -1,7 +1,7 @@
 //! Store liveness: who supports whom, and until when.
 //!
 //! # What it is
-//! Every store asks the stores with which it shares shards for *support*. A supporter promises not to
+//! Every store asks the stores with which it shares shards for *support*, and all others once it has been unfit. A supporter promises not to
 //! help anybody take over from the asking store before an expiry. A leader whose followers' stores
 //! support its own therefore holds its lease until the expiry that a quorum of them has promised,
 //! with no message per shard: the cost grows with pairs of stores, not with shards.
@@ -32,6 +32,9 @@
 //!
 //! **A stalled disk loses its support by itself**, because no heartbeat leaves before the write that
 //! allows it is durable.
+//!
+//! **A supporter that has stalled listens before it withdraws**, for the time of one heartbeat: those that it has missed may be
+//! waiting in its sockets, or their senders have stalled with it.
 //!
 //! # What the driver does
 //! Each call answers with [`Effects`]: write the record and sync it, call [`Liveness::persisted`], and
@@ -161,6 +164,7 @@ pub struct Liveness {
     round_trips: BTreeMap<StoreId, u64>,
     /// Nothing is withdrawn before.
     grace_until: Timestamp,
+    last_tick: Timestamp,
 }
 
 impl Liveness {
@@ -179,6 +183,7 @@ impl Liveness {
             due: BTreeMap::new(),
             round_trips: BTreeMap::new(),
             grace_until: plus_millis(now, options.grace_millis),
+            last_tick: now,
         }
     }
 
@@ -198,6 +203,7 @@ impl Liveness {
     /// withdrawn.
     pub fn tick(&mut self, now: Timestamp) -> Effects {
         let mut effects = Effects::default();
+        self.allow_for_stall(now);
         self.withdraw(now);
         let due: Vec<StoreId> = self
             .due
@@ -319,6 +325,15 @@ impl Liveness {
             promise.epoch = epoch;
         }
         promise.expiry = promise.expiry.max(expiry);
+    }
+
+    /// Not twice in a row, or a store that is always slow would support a dead one for ever.
+    fn allow_for_stall(&mut self, now: Timestamp) {
+        let last = std::mem::replace(&mut self.last_tick, now);
+        let usual = self.options.heartbeat_millis;
+        if last >= self.grace_until && now > plus_millis(last, 2 * usual) {
+            self.grace_until = plus_millis(now, usual);
+        }
     }
 
     fn withdraw(&mut self, now: Timestamp) {

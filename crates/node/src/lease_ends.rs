@@ -5,7 +5,8 @@
 //! which there are as many as sets of stores, and touches no shard.
 //!
 //! Ends only rise while nobody on whom they stand withdraws. Who gives support again is another spell, and so another
-//! cell: the cells of the spell before end.
+//! cell. The cells of the spell before stay where they are, as they would if the withdrawal had not been heard of. Their leases
+//! get other cells at the end of the loop's turn, and until then must not look as if they were lost.
 
 use membership::liveness::{Liveness, Spell, Standing};
 use shard::LeaseEnd;
@@ -73,10 +74,9 @@ impl LeaseEnds {
             let bound = basis.iter().flat_map(|voters| &voters.bound);
             let mut bound = bound.copied();
             let stands = bound.all(|(store, spell)| liveness.spell(store) == spell);
-            end.set(match stands {
-                true => supported_until(basis, liveness, offset_millis),
-                false => Timestamp::ZERO,
-            });
+            if stands {
+                end.set(supported_until(basis, liveness, offset_millis));
+            }
             stands && end.is_shared()
         });
         let standing = Some(liveness.standing());
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn leases_on_the_same_stores_move_together_and_end_with_a_supporters_spell() {
+    fn leases_on_the_same_stores_move_together_and_stop_with_a_supporters_spell() {
         let mut liveness = asking();
         let epoch = liveness.epoch();
         promise(&mut liveness, 2, epoch, millis(1900));
@@ -165,11 +165,11 @@ mod tests {
 
         promise(&mut liveness, 2, Epoch(epoch.0 + 1), Timestamp::ZERO);
         assert!(ends.refresh(&liveness));
-        assert_eq!(show(&one), 0);
+        assert_eq!(show(&one), 1850);
         // What it promises then is nothing to leases that stood on it before.
         promise(&mut liveness, 2, Epoch(epoch.0 + 1), millis(3000));
         ends.refresh(&liveness);
-        assert_eq!(show(&one), 0);
+        assert_eq!(show(&one), 1850);
         let anew = ends.on(all_of(&liveness, &[1, 2]), &liveness);
         assert_eq!(show(&anew), 1900);
     }

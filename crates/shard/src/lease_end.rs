@@ -4,6 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use types::Timestamp;
 
+/// How long a lease that was interrupted is waited for: some heartbeats.
+pub const LAPSE_PATIENCE_MILLIS: u64 = 2_000;
+
 /// When a lease ends. Its clones show the same cell.
 #[derive(Clone, Debug, Default)]
 pub struct LeaseEnd(pub(crate) Arc<AtomicU64>);

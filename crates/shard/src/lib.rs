@@ -36,7 +36,7 @@ pub use command::{
     Absorb, Clear, Command, Commit, CommitName, Handover, Hold, Outcome, Prepare, ReadLease,
     Replaced, Resolve, Split, StagedPart,
 };
-pub use lease_end::LeaseEnd;
+pub use lease_end::{LAPSE_PATIENCE_MILLIS, LeaseEnd};
 pub use local_shards::{LocalShards, Peers};
 pub use lock_manager::LockManager;
 pub use metrics::{Metrics, seconds};

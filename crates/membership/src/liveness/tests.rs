@@ -258,6 +258,23 @@ fn support_lasts_while_heartbeats_pass_and_ends_soon_after_a_cut() {
 }
 
 #[test]
+fn stores_that_have_stalled_together_keep_their_support() {
+    let mut pair = Pair::new();
+    pair.run_until(3000);
+    pair.millis = 4000;
+    pair.run_until(5000);
+    assert_eq!(pair.lives[&A].epoch().0, 1);
+
+    // One that stalls again and again withdraws all the same.
+    pair.cut = true;
+    for (millis, supports) in [(6000, true), (7000, false)] {
+        pair.millis = millis;
+        pair.run_until(millis + 1);
+        assert_eq!(pair.lives[&B].supports(A).is_some(), supports);
+    }
+}
+
+#[test]
 fn stores_that_started_at_different_moments_send_their_heartbeats_together() {
     for started in [1000, 1001, 1042, 1099] {
         let mut life = Liveness::new(A, Record::default(), options(), at(started));

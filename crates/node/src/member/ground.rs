@@ -6,7 +6,7 @@ use crate::replica_record::Presence;
 use bytes::Bytes;
 use consensus::ReplicaId;
 use membership::liveness::{Liveness, Spell};
-use shard::{Command, CommitName, Proposal};
+use shard::{Command, CommitName, LAPSE_PATIENCE_MILLIS, Proposal};
 use sharding::ShardId;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
@@ -14,9 +14,6 @@ use txn::TxnId;
 use txn::node_clock::NodeClock;
 use txn::shard_server::LeaseId;
 use types::{StoreId, Timestamp};
-
-/// How long a lease that was interrupted is waited for: some heartbeats.
-const LAPSE_PATIENCE_MILLIS: u64 = 2_000;
 
 /// What a leader's lease stands on.
 ///

@@ -10,7 +10,7 @@
 use super::errors::lease_moved;
 use super::{Offers, Replica, State};
 use crate::command::Handover;
-use crate::lease_end::LeaseEnd;
+use crate::lease_end::{LAPSE_PATIENCE_MILLIS, LeaseEnd};
 use crate::table_changes::TableChanges;
 use parking_lot::MutexGuard;
 use std::sync::Arc;
@@ -32,11 +32,12 @@ impl Replica {
         Timestamp(self.lease_end.load().load(Ordering::SeqCst))
     }
 
-    /// Whether support can still move the end of a lease that is over at `now`. By the bound on clocks it lasts longer
-    /// than the lease that stands on it, and until it ends nobody else leads. So a heartbeat that is late on a busy
+    /// Whether a lease that is over at `now` is still waited for. By the bound on clocks support lasts longer than the
+    /// lease that stands on it, and supporters that stall have not withdrawn even then. So a heartbeat that is late on a busy
     /// machine, and with it the lease for a moment, costs no lock.
     pub fn lease_may_go_on(&self, now: Timestamp) -> bool {
-        now.minus_millis(self.shared.offset_millis) <= self.granted_until()
+        let patience_millis = LAPSE_PATIENCE_MILLIS.max(self.shared.offset_millis);
+        now.minus_millis(patience_millis) <= self.granted_until()
     }
 
     /// The lease that is held here, whether or not its time is over.

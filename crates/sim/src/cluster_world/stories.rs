@@ -179,6 +179,25 @@ fn the_next_lease_holder_tells_what_became_of_a_commit() {
 }
 
 #[test]
+fn locks_outlast_a_stall_of_all_followers_or_of_all_nodes() {
+    for stalled in [&[TWO, THREE][..], &[ONE, TWO, THREE]] {
+        for commits_after_millis in [600, 1200, 1600] {
+            let mut world = World::calm(1, false);
+            let key = world.key_of(ONE);
+            let mut txn = world.carry_out(ONE, |gateway| writing(gateway, vec![key]));
+            for node in stalled {
+                let (node, nanos) = (*node, 1500 * MILLI);
+                world.strike(Fault::Stop { node, nanos });
+            }
+            world.pass(commits_after_millis * MILLI);
+            let commit = world.begin(ONE, async move |_| txn.commit().await);
+            let told = world.finish(commit).map(drop);
+            assert_eq!(told, Ok(()), "{stalled:?}, {commits_after_millis} ms");
+        }
+    }
+}
+
+#[test]
 fn locks_of_a_dead_gateway_go_within_two_seconds_however_soon_it_is_back() {
     for away_millis in [10, 900, 60_000] {
         let mut world = World::calm(1, false);
