@@ -177,6 +177,8 @@ pub(crate) struct Manager {
     pub(crate) host: scaling::Host,
     /// What the cluster wants of this node, as far as this node has heard.
     intent: watch::Sender<Intent>,
+    /// When that has last changed, by [`Manager::now_millis`].
+    intent_since_millis: Mutex<u64>,
     /// This node is about to stop: it gives up its leases and takes no new sessions.
     draining: AtomicBool,
     /// Something has changed: do not wait for the next round.
@@ -239,6 +241,7 @@ impl Manager {
             metrics: ManagerMetrics::new(),
             host: scaling::Host::default(),
             intent: watch::Sender::new(Intent::Serve),
+            intent_since_millis: Mutex::new(0),
             draining: AtomicBool::new(false),
             wake: Notify::new(),
         }
@@ -274,6 +277,7 @@ impl Manager {
             if changed {
                 tracing::info!(?intent, "the cluster wants something else of this node");
                 *known = intent;
+                *self.intent_since_millis.lock() = self.now_millis();
                 let is_leaving = matches!(intent, Intent::Decommission | Intent::Gone);
                 self.registry
                     .is_leaving

@@ -1,7 +1,9 @@
 //! Transactions go on when their shard's lease is handed over.
 
 use super::{Cluster, DEADLINE, FOREVER, get, options, set};
+use crate::manager::MoveRow;
 use crate::split_tests::split;
+use membership::service::Intent;
 use sharding::ShardId;
 use sharding::shard_map::FIRST_SHARD;
 use std::sync::Arc;
@@ -154,6 +156,30 @@ async fn locks_that_their_gateway_does_not_claim_are_lost() {
     }
     assert_eq!(get(other, "a").await, Ok(Some("second".to_owned())));
     cluster.until_nothing_is_locked().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drain_waits_for_a_transaction_whose_locks_cannot_be_carried() {
+    let cluster = Cluster::settled().await;
+    let holder = cluster.hand_on(FIRST_SHARD).await;
+    let (drained, other) = (&cluster.nodes[holder], &cluster.nodes[(holder + 1) % 3]);
+    let mut txn = writing(&other.coordinator, "x").await;
+    split(&other.store, "m").await;
+    let intended = other.store.intend(cluster.name(holder), Intent::Drain);
+    intended.await.expect("there are others");
+    let began = Instant::now();
+    loop {
+        let status = other.store.manager().status().await;
+        let moves = status.map(|it| it.moves).unwrap_or_default();
+        let is_tried = |it: &MoveRow| it.reason.contains("draining") && it.ended.is_some();
+        if moves.iter().any(is_tried) || drained.store.leases().is_empty() {
+            break;
+        }
+        assert!(began.elapsed() < DEADLINE, "no move is tried");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    txn.commit().await.expect("its lease has stayed");
+    until(|| drained.store.leases().is_empty()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -25,6 +25,8 @@ use types::{Result, StoreId};
 
 /// Leases that are handed over at a time: each waits for a round trip and a sync.
 const HANDOVERS: usize = 64;
+/// How long a node that is drained or decommissioned keeps a lease for transactions that would fail without it, such as a large COPY.
+const DRAIN_PATIENCE_MILLIS: u64 = 300_000;
 
 /// Keeps a move among those that the store carries out, until it ends or is broken off.
 struct CarryingOut<'a>(&'a Manager, ShardId);
@@ -220,6 +222,13 @@ impl Manager {
         self.draining.load(Ordering::Relaxed) || *self.intent.borrow() != Intent::Serve
     }
 
+    /// Its leases go at once, whichever transactions that fails.
+    fn cannot_wait(&self) -> bool {
+        let is_drained = *self.intent.borrow() != Intent::Serve;
+        let until_millis = *self.intent_since_millis.lock() + DRAIN_PATIENCE_MILLIS;
+        self.draining.load(Ordering::Relaxed) || is_drained && self.now_millis() > until_millis
+    }
+
     pub(super) async fn carry_out(
         &self,
         step: Move,
@@ -239,7 +248,7 @@ impl Manager {
             Move::Replace { shard, from, to } => mover.replace(shard, generation, from, to).await,
             Move::TransferLease { shard, to } => {
                 mover.until_able_to_lead(shard, to).await?;
-                let _lull = match self.is_draining() {
+                let _lull = match self.cannot_wait() {
                     true => mover.spare_the_shortest(shard).await,
                     false => mover.spare_transactions(shard, is_optional).await?,
                 };
