@@ -142,6 +142,57 @@ fn a_parent_waits_only_for_its_own_children_also_without_their_index() {
     assert_eq!(stage.wait(2).expect("its child has gone"), ["DELETE 1"]);
 }
 
+#[test]
+fn a_cursor_that_locks_rows_has_the_lock_of_their_table_and_leaves_none_behind() {
+    let mut stage = Stage::new(1, 2);
+    stage.ok(
+        0,
+        "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)",
+    );
+    let stable = |name: &str, body: &str| {
+        format!(
+            "CREATE FUNCTION {name}(c refcursor) RETURNS int STABLE LANGUAGE plpgsql \
+             AS $$DECLARE n int; BEGIN {body} INTO n; RETURN n; END$$"
+        )
+    };
+    stage.ok(0, &stable("fetches", "FETCH c"));
+    stage.ok(
+        0,
+        &stable("opens", "OPEN c FOR SELECT id FROM t FOR UPDATE; FETCH c"),
+    );
+    stage.ok(
+        0,
+        &stable(
+            "nests",
+            "SELECT * FROM (SELECT id FROM t FOR UPDATE) locked",
+        ),
+    );
+    let declare = "DECLARE c CURSOR FOR SELECT * FROM t FOR UPDATE";
+    for (sql, state) in [
+        ("SELECT opens('c')", "0A000"),
+        ("SELECT nests('c')", "0A000"),
+        (&format!("SET TRANSACTION READ ONLY; {declare}"), "25006"),
+    ] {
+        let error = stage.act(0, sql).expect("no wait").expect_err(sql);
+        assert_eq!(error.state.as_str(), state, "{sql}");
+    }
+
+    stage.ok(0, &format!("BEGIN; {declare}"));
+    assert_eq!(stage.ok(0, "SELECT fetches('c')"), ["1"]);
+    stage.ok(0, "COMMIT");
+    assert_eq!(stage.lock_counts(), (0, 0));
+
+    stage.ok(1, "BEGIN; ALTER TABLE t ADD v int DEFAULT 7");
+    stage.ok(0, "BEGIN");
+    assert!(stage.act(0, declare).is_none());
+    stage.ok(1, "COMMIT");
+    stage.wait(0).expect("declared");
+    assert!(stage.act(1, "TRUNCATE t").is_none());
+    assert_eq!(stage.ok(0, "FETCH c"), ["1|7"]);
+    stage.ok(0, "COMMIT");
+    stage.wait(1).expect("truncated");
+}
+
 fn play(stage: &mut Stage, first: &str, second: &str, end: &str) -> String {
     stage.ok(0, "DELETE FROM kid; DELETE FROM par");
     stage.ok(0, "INSERT INTO par VALUES (1, 1, 0), (3, 3, 0)");

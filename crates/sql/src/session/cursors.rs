@@ -3,7 +3,7 @@
 use super::Session;
 use super::extended::Execution;
 use super::listed::ListedCursor;
-use super::prepared::Prepared;
+use super::prepared::{Plan, Prepared};
 use super::retry::Place;
 use super::scroll::{Cursor, Reading, Source};
 use crate::catalog::descriptor::Table;
@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use sqlparser::ast;
 use std::sync::Arc;
 use syntax::{CursorOptions, FetchCount, FetchStatement, Statement};
-use txn::kv::Key;
+use txn::kv::{Key, ReadScope};
 use types::{Datum, Error, Result, SqlState, SqlType};
 
 impl Session {
@@ -109,12 +109,15 @@ impl Session {
     async fn traced(
         &mut self,
         query: &ast::Query,
-        prepared: &Prepared,
+        prepared: &Arc<Prepared>,
         hold: bool,
         params: &[Datum],
     ) -> Result<Option<Source>> {
-        let may_be_traced = !hold && !prepared.calls.needs_session;
-        let Some(columns) = prepared.columns.clone().filter(|_| may_be_traced) else {
+        if hold || prepared.calls.needs_session {
+            return Ok(None);
+        }
+        let current = Box::pin(self.lock_tables_of_cursor(prepared, params)).await?;
+        let Some(columns) = current.columns.clone() else {
             return Ok(None);
         };
         let Some(traced) = self.trace(query, &prepared.declared_types(), params)? else {
@@ -126,6 +129,26 @@ impl Session {
         let runtime = &self.instance.runtime;
         let rows = Arc::new(traced).open(&ctx, runtime, params, None).await?;
         Ok(Some(Source::Traced(columns, Box::new(rows))))
+    }
+
+    /// A cursor that locks rows has the locks of their tables from its start, as a query has. So its transaction also releases
+    /// those of rows that a stable routine fetches. Gives the plan for the definitions that it may have waited for.
+    async fn lock_tables_of_cursor(
+        &mut self,
+        prepared: &Arc<Prepared>,
+        params: &[Datum],
+    ) -> Result<Arc<Prepared>> {
+        if !matches!(&prepared.plan, Plan::Query { analyzed, .. } if !analyzed.locking.is_empty()) {
+            return Ok(Arc::clone(prepared));
+        }
+        self.ensure_active();
+        let locked = prepared.query_locks.iter().map(Vec::as_slice);
+        self.admit_writes("SELECT FOR UPDATE", locked)?;
+        let tables = self.tables_with_locked_rows(prepared, params);
+        let tables: Vec<&[u8]> = tables.iter().map(Vec::as_slice).collect();
+        self.begin_with(&tables, ReadScope::All, None).await?;
+        let current = self.current_with(Arc::clone(prepared), params.into());
+        Ok(current.await?.0)
     }
 
     /// Where the row is that WHERE CURRENT OF means. In a routine it may name a variable, which is among `params` then.

@@ -411,7 +411,11 @@ impl Session {
     }
 
     /// The lock keys of the tables of a query that locks rows.
-    fn tables_with_locked_rows(&mut self, prepared: &Prepared, params: &[Datum]) -> Vec<Vec<u8>> {
+    pub(super) fn tables_with_locked_rows(
+        &mut self,
+        prepared: &Prepared,
+        params: &[Datum],
+    ) -> Vec<Vec<u8>> {
         let mut keys = prepared.query_locks.to_vec();
         if let Some(pruning) = prepared.locked_partitions() {
             let ctx = self.context_without_rows();

@@ -315,9 +315,7 @@ impl<'s> Frame<'s> {
             scroll: open.scroll,
             binary: false,
         };
-        if !matches!(prepared.statement, Statement::Query(_)) {
-            self.admit(&prepared)?;
-        }
+        self.admit(&prepared)?;
         (self.session.open_cursor(&name, options, &prepared, &params)).await?;
         self.set(
             open.cursor,

@@ -353,7 +353,11 @@ impl<'s> Frame<'s> {
             S::Copy(copy) if copy.file.is_none() => {
                 "cannot COPY to/from client in a function".into()
             }
-            S::Query(query) if query.locks.is_empty() => return Ok(()),
+            S::Query(query)
+                if query.locks.is_empty() && !matches!(prepared.plan, Plan::With(_)) =>
+            {
+                return Ok(());
+            }
             _ if self.code.callee.routine.volatility == Volatility::Volatile => return Ok(()),
             S::Query(_) => "SELECT FOR UPDATE is not allowed in a non-volatile function".into(),
             _ => format!(
