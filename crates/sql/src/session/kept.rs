@@ -27,6 +27,8 @@ use types::text::FormatContext;
 pub(super) struct Kept {
     /// Version of the settings that the copies are of.
     settings_version: u64,
+    /// [`Settings::options`] at that version.
+    options: Arc<()>,
     /// The same for [`Session::take_parameter_changes`].
     reported_version: u64,
     /// Version of the committed catalog when `context` was made; `None` if that has a transaction's own.
@@ -60,9 +62,26 @@ impl Kept {
         self.context.large_values.clone()
     }
 
+    fn take_options(&mut self, settings: &Settings) {
+        self.options = Arc::clone(settings.options());
+        self.client_encoding = settings.client_encoding();
+        self.lock_timeout = settings.timeout("lock_timeout");
+        self.statement_timeout = settings.timeout("statement_timeout");
+        self.transaction_timeout = settings.timeout("transaction_timeout");
+        self.idle_session_timeout = settings.timeout("idle_session_timeout");
+        self.idle_in_transaction_timeout = settings.timeout("idle_in_transaction_session_timeout");
+        self.default_isolation = settings.default_isolation();
+        self.backslash_escapes = !settings.flag("standard_conforming_strings");
+        self.default_read_only = settings.flag("default_transaction_read_only");
+        self.past = Past::of(settings);
+        self.log = LogSettings::of(settings);
+        self.trace = TraceSettings::of(settings);
+    }
+
     pub fn new(context: SessionContext) -> Kept {
         Kept {
             settings_version: 0,
+            options: Arc::default(),
             reported_version: 0,
             catalog_version: None,
             basis: Basis::default(),
@@ -185,26 +204,18 @@ impl Session {
             version = self.shared.settings_version.fetch_add(1, Ordering::AcqRel) + 1;
         }
         let copy = Arc::make_mut(&mut self.expr_settings);
-        copy.follow(&settings, &catalog);
-        copy.executor = match settings.get("phantom.executor").as_deref() {
-            Some("rows") => Executor::Rows,
-            Some("datafusion") => Executor::DataFusion,
-            _ => Executor::Auto,
-        };
-        let kept = &mut self.kept;
-        kept.settings_version = version;
-        kept.client_encoding = settings.client_encoding();
-        kept.lock_timeout = settings.timeout("lock_timeout");
-        kept.statement_timeout = settings.timeout("statement_timeout");
-        kept.transaction_timeout = settings.timeout("transaction_timeout");
-        kept.idle_session_timeout = settings.timeout("idle_session_timeout");
-        kept.idle_in_transaction_timeout = settings.timeout("idle_in_transaction_session_timeout");
-        kept.default_isolation = settings.default_isolation();
-        kept.backslash_escapes = !settings.flag("standard_conforming_strings");
-        kept.default_read_only = settings.flag("default_transaction_read_only");
-        kept.past = Past::of(&settings);
-        kept.log = LogSettings::of(&settings);
-        kept.trace = TraceSettings::of(&settings);
+        self.kept.settings_version = version;
+        if Arc::ptr_eq(settings.options(), &self.kept.options) {
+            copy.follow_names(&settings, &catalog);
+        } else {
+            copy.follow(&settings, &catalog);
+            copy.executor = match settings.get("phantom.executor").as_deref() {
+                Some("rows") => Executor::Rows,
+                Some("datafusion") => Executor::DataFusion,
+                _ => Executor::Auto,
+            };
+            self.kept.take_options(&settings);
+        }
         drop(settings);
         self.plan_space = self.instance.plans.space(&self.expr_settings);
         self.make_context();
@@ -294,13 +305,18 @@ impl Session {
 impl ExprSettings {
     /// Takes over the settings that functions and casts read.
     pub(super) fn follow(&mut self, settings: &Settings, catalog: &Catalog) {
-        self.authority = settings.authority();
-        self.user = catalog.role_text(self.authority.role).into();
-        self.session_user = catalog.role_text(settings.session_role()).into();
+        self.follow_names(settings, catalog);
         self.is_replica = settings.is_replica();
         self.style = settings.style();
         self.time_zone = settings.get("timezone").unwrap_or_default()[..].into();
         self.application_name = settings.get("application_name").unwrap_or_default().into();
+    }
+
+    /// Those that [`Settings::options`] does not stand for.
+    fn follow_names(&mut self, settings: &Settings, catalog: &Catalog) {
+        self.authority = settings.authority();
+        self.user = catalog.role_text(self.authority.role).into();
+        self.session_user = catalog.role_text(settings.session_role()).into();
         self.search_path = settings.search_path(&self.user).into();
     }
 }

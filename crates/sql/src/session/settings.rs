@@ -40,6 +40,8 @@ pub struct Settings {
     /// The custom settings that were ever named in SET or RESET. As in PostgreSQL their default is the empty text from then on, whatever
     /// becomes of the transaction.
     custom: Arc<BTreeSet<String>>,
+    /// See [`Settings::options`].
+    options: Arc<()>,
     /// What RESET returns to: values of the start-up packet.
     startup: BTreeMap<String, String>,
     system: system::System,
@@ -95,12 +97,20 @@ impl Settings {
     }
 
     pub fn get(&self, name: &str) -> Option<String> {
-        let lower = name.to_ascii_lowercase();
-        if let Some(value) = self.values.get(&lower) {
+        if name.bytes().any(|byte| byte.is_ascii_uppercase()) {
+            return self.get(&name.to_ascii_lowercase());
+        }
+        if let Some(value) = self.values.get(name) {
             return Some(value.clone());
         }
-        let default = definition(&lower).map(|d| d.default.to_string());
-        default.or_else(|| self.custom.contains(&lower).then(String::new))
+        let default = definition(name).map(|d| d.default.to_string());
+        default.or_else(|| self.custom.contains(name).then(String::new))
+    }
+
+    /// Stands for all values but the search path, the roles and custom settings, which routines and applications change all the time.
+    /// Settings that give the same allocation agree in all the rest.
+    pub fn options(&self) -> &Arc<()> {
+        &self.options
     }
 
     /// Like [`Settings::get`], with PostgreSQL's error.
@@ -354,7 +364,12 @@ impl Settings {
     }
 
     fn put(&mut self, name: String, value: Option<String>) -> Option<String> {
-        match definition(&name) {
+        let definition = definition(&name);
+        let is_option = name != "search_path" && !identity::KEYS.contains(&name.as_str());
+        if definition.is_some() && is_option {
+            self.options = Arc::default();
+        }
+        match definition {
             Some(it) if it.reported && !self.changed.contains(&it.name) => {
                 self.changed.push(it.name)
             }

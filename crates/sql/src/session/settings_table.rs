@@ -315,7 +315,6 @@ pub fn is_effective(definition: &Definition) -> bool {
 
 /// Finds a parameter by its lower-case name.
 pub fn definition(name: &str) -> Option<&'static Definition> {
-    // A routine with a SET of its own asks for some forty at each call.
     static BY_NAME: LazyLock<FxHashMap<&str, &Definition>> = LazyLock::new(|| {
         let mut by_name = FxHashMap::default();
         for definition in definitions() {
