@@ -194,7 +194,7 @@ pub fn concatenate(a: &Arc<Array>, b: &Arc<Array>) -> Result<Arc<Array>> {
 fn one_dimension(array: &Array) -> Result<()> {
     if array.dims.len() > 1 {
         return Err(Error::new(
-            SqlState::INVALID_PARAMETER_VALUE,
+            SqlState::DATA_EXCEPTION,
             "argument must be empty or one-dimensional array",
         ));
     }
@@ -206,7 +206,7 @@ pub fn append(array: &Arc<Array>, element: &Datum) -> Result<Arc<Array>> {
     one_dimension(array)?;
     let mut out = Array::clone(array);
     out.elements.push(element.clone());
-    grow(&mut out);
+    grow(&mut out)?;
     Ok(Arc::new(out))
 }
 
@@ -215,18 +215,19 @@ pub fn prepend(element: &Datum, array: &Arc<Array>) -> Result<Arc<Array>> {
     one_dimension(array)?;
     let mut out = Array::clone(array);
     out.elements.insert(0, element.clone());
-    grow(&mut out);
+    grow(&mut out)?;
     Ok(Arc::new(out))
 }
 
-fn grow(array: &mut Array) {
+fn grow(array: &mut Array) -> Result<()> {
     match array.dims.first_mut() {
-        Some(dim) => dim.len += 1,
+        Some(dim) => *dim = dim.grown(1)?,
         None => array.dims.push(ArrayDim {
             len: 1,
             lower_bound: 1,
         }),
     }
+    Ok(())
 }
 
 fn single(element: &Datum) -> Datum {
