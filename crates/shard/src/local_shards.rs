@@ -39,6 +39,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use storage::{Engine, mvcc};
+use txn::SentUnlock;
 use txn::history::{HistoryPage, HistoryRequest};
 use txn::kv::{
     Changes, CommitRequest, Committed, Key, LockMode, RowCursor, ScanPage, ScanRequest, Span,
@@ -475,16 +476,19 @@ impl ShardServer for LocalShards {
         self.locks.end_wait(wait.ticket, error);
     }
 
-    fn unlock(&self, _shard: ShardId, txn: TxnId, keys: &[Key]) {
+    fn unlock(&self, _shard: ShardId, txn: TxnId, keys: &[Key]) -> Option<SentUnlock> {
         self.locks.unlock(txn, keys);
+        None
     }
 
-    fn weaken(&self, txn: TxnId, keys: &[Key], mode: LockMode) {
+    fn weaken(&self, txn: TxnId, keys: &[Key], mode: LockMode) -> Option<SentUnlock> {
         self.locks.weaken(txn, keys, mode);
+        None
     }
 
-    fn unlock_all(&self, txn: TxnId) {
+    fn unlock_all(&self, txn: TxnId) -> Option<SentUnlock> {
         self.replicas.shared.release([txn]);
+        None
     }
 
     fn descriptor(&self, shard: ShardId) -> Option<ShardDescriptor> {

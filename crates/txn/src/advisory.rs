@@ -15,8 +15,8 @@ mod handover;
 
 pub use handover::Handover;
 
-use crate::Transaction;
 use crate::kv::{Key, LockMode, Shards, TxnId, WaitPolicy};
+use crate::{Transaction, Unlocks};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -48,6 +48,7 @@ pub struct AdvisoryLocks {
     shards: Arc<dyn Shards>,
     handover: Arc<dyn Handover>,
     state: Mutex<State>,
+    unlocks: Arc<Unlocks>,
     /// Held while the locks are taken again: no new one is asked for then.
     reclaiming: futures::lock::Mutex<()>,
 }
@@ -134,6 +135,7 @@ impl AdvisoryLocks {
         AdvisoryLocks {
             shards,
             handover,
+            unlocks: Arc::default(),
             reclaiming: Default::default(),
             state: Mutex::new(State {
                 transaction: TxnId(0),
@@ -162,6 +164,11 @@ impl AdvisoryLocks {
         };
         state.transaction = id;
         id
+    }
+
+    /// The session's, of these locks and of those of its transactions.
+    pub fn unlocks(&self) -> &Arc<Unlocks> {
+        &self.unlocks
     }
 
     /// What the names of all of the session's present locks have in common, those of rows too.
@@ -273,6 +280,7 @@ impl AdvisoryLocks {
         if *count == 0 {
             state.session[at].remove(key);
             let id = state.transaction.relative(number);
+            self.shards.note_next_unlock(id, &self.unlocks);
             if state.session[at].is_empty() {
                 self.release_last(id, std::slice::from_ref(key));
             } else {
@@ -288,7 +296,9 @@ impl AdvisoryLocks {
         for (at, number) in [place(false), place(true)] {
             let keys: Vec<Key> = std::mem::take(&mut state.session[at]).into_keys().collect();
             if !keys.is_empty() {
-                self.release_last(state.transaction.relative(number), &keys);
+                let id = state.transaction.relative(number);
+                self.shards.note_next_unlock(id, &self.unlocks);
+                self.release_last(id, &keys);
             }
         }
     }
@@ -313,6 +323,7 @@ impl AdvisoryLocks {
         let id = state.transaction.relative(OF_TRANSACTION);
         for undone in state.of_transaction.split_off(mark) {
             state.transaction_modes.remove(&undone);
+            self.shards.note_next_unlock(id, &self.unlocks);
             self.give_back(&state, id, &undone.0);
         }
     }
@@ -345,7 +356,9 @@ impl AdvisoryLocks {
             let held = std::mem::take(&mut state.of_transaction);
             let keys: Vec<Key> = held.into_iter().map(|(key, _)| key).collect();
             state.transaction_modes.clear();
-            self.release_last(state.transaction.relative(OF_TRANSACTION), &keys);
+            let id = state.transaction.relative(OF_TRANSACTION);
+            self.shards.note_next_unlock(id, &self.unlocks);
+            self.release_last(id, &keys);
         }
     }
 }

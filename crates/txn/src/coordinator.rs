@@ -107,7 +107,9 @@ impl Coordinator {
         read_only: bool,
     ) -> Transaction {
         let id = locks.name_transaction(self.shared.fresh_id());
-        Transaction::new(Arc::clone(&self.shared), id, isolation, read_only)
+        let mut txn = Transaction::new(Arc::clone(&self.shared), id, isolation, read_only);
+        txn.note_unlocks_in(locks.unlocks());
+        txn
     }
 
     /// A timestamp whose snapshot holds every commit acknowledged before this call in the scope.

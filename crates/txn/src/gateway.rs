@@ -358,6 +358,10 @@ impl Shards for Gateway {
         self.shared.local.listed_locks(with_held)
     }
 
+    fn note_next_unlock(&self, txn: TxnId, unlocks: &Arc<crate::Unlocks>) {
+        self.shared.touched.note_next_unlock(txn, unlocks);
+    }
+
     fn unlock(&self, txn: TxnId, keys: &[Key]) {
         self.shared.unlock(txn, keys);
     }

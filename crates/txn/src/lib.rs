@@ -40,6 +40,7 @@ mod spill;
 pub mod testing;
 mod transaction;
 pub mod two_phase;
+mod unlocks;
 mod writes;
 
 pub use advisory::{AdvisoryLocks, Handover, Holder};
@@ -61,6 +62,7 @@ pub use sorter::Sorter;
 pub use transaction::{
     KeySet, LockedRow, ReadTime, ScratchPage, SnapshotGuard, Suspended, Transaction,
 };
+pub use unlocks::{SentUnlock, Unlocks};
 
 #[cfg(test)]
 mod transaction_tests;

@@ -13,6 +13,7 @@ use crate::lock_table::{Queue, Waiting};
 use crate::near::{Announcement, Closing, FollowRequest, NearRequest};
 use crate::part::Part;
 use crate::two_phase::HoldRequest;
+use crate::unlocks::SentUnlock;
 use sharding::{ShardDescriptor, ShardId};
 use std::sync::Arc;
 use std::time::Duration;
@@ -348,13 +349,16 @@ pub trait ShardServer: Send + Sync {
     /// Ends a wait of [`ShardServer::long_waits`], if it lasts still.
     fn end_wait(&self, _wait: &Waiting, _error: Error) {}
 
-    fn unlock(&self, shard: ShardId, txn: TxnId, keys: &[Key]);
+    /// This and the other releases give `None` if there is nothing to wait for, as at this node's own store.
+    fn unlock(&self, shard: ShardId, txn: TxnId, keys: &[Key]) -> Option<SentUnlock>;
 
     /// See [`crate::kv::Shards::weaken`].
-    fn weaken(&self, _txn: TxnId, _keys: &[Key], _mode: LockMode) {}
+    fn weaken(&self, _txn: TxnId, _keys: &[Key], _mode: LockMode) -> Option<SentUnlock> {
+        None
+    }
 
     /// All locks of `txn` in all shards of this store.
-    fn unlock_all(&self, txn: TxnId);
+    fn unlock_all(&self, txn: TxnId) -> Option<SentUnlock>;
 
     /// Promises that up to the answer's timestamp no other transaction commits that takes one of the locks of this one in the
     /// shard, or writes what it has read there. 40001 if one has already. The promise ends with the transaction's locks.

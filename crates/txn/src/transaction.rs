@@ -52,6 +52,7 @@ use crate::overlay::Overlay;
 use crate::read_set::ReadSet;
 use crate::savepoint::{SavepointId, WriteBuffer, cost, fresh_cost};
 use crate::snapshots::Slot;
+use crate::unlocks::Unlocks;
 use ahead::KnownRows;
 use locking::{Note, Strengthened};
 use rustc_hash::FxHashMap;
@@ -130,6 +131,10 @@ pub struct Transaction {
     fresh_refused: u32,
     /// The shards know of it, and must hear of its end, also if it holds no lock any more.
     asked_for_locks: bool,
+    /// See [`Transaction::note_explicit_locks`].
+    has_explicit_locks: bool,
+    /// Those of its session.
+    unlocks: Option<Arc<Unlocks>>,
     reads: ReadSet,
     /// See [`Transaction::require_unchanged`].
     unchanged_since: Option<Timestamp>,
@@ -170,6 +175,8 @@ impl Transaction {
             locks_before_statement: 0,
             fresh_refused: 0,
             asked_for_locks: false,
+            has_explicit_locks: false,
+            unlocks: None,
             reads: ReadSet::default(),
             unchanged_since: None,
             known: KnownRows::default(),
@@ -468,7 +475,10 @@ impl Transaction {
     /// Undoes what was written since, and makes its locks what they were. The savepoint stays set.
     pub fn rollback_to(&mut self, savepoint: SavepointId) -> Result<()> {
         let locks = self.undo_writes_to(savepoint)?;
-        self.unlock_since(locks);
+        if locks < self.lock_log.len() {
+            self.note_next_unlock();
+            self.unlock_since(locks);
+        }
         self.weaken_since(savepoint);
         Ok(())
     }
@@ -548,6 +558,9 @@ impl Transaction {
             reads_promised: false,
             participants: None,
         };
+        if self.has_locks_beside_writes() {
+            self.note_next_unlock();
+        }
         // From here on the locks are the shard's. The memory stays charged until the session lets
         // go of the transaction.
         self.state = State::Ended;
@@ -566,6 +579,9 @@ impl Transaction {
         if self.state == State::Active {
             self.state = State::Ended;
             if self.asked_for_locks {
+                if self.keeps_others_out() {
+                    self.note_next_unlock();
+                }
                 self.shared.shards.unlock_all(self.id);
             }
             self.leave_snapshot();

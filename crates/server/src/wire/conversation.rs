@@ -287,7 +287,7 @@ impl<'a, S: Transport> Conversation<'a, S> {
         if frontend::is_extended(frame.tag) {
             self.skipping = true;
         } else {
-            self.ready();
+            self.ready().await;
         }
         Ok(())
     }
@@ -387,7 +387,7 @@ impl<'a, S: Transport> Conversation<'a, S> {
         if let Some(tag) = last {
             self.complete(&tag);
         }
-        self.ready();
+        self.ready().await;
         Ok(())
     }
 
@@ -421,12 +421,13 @@ impl<'a, S: Transport> Conversation<'a, S> {
         self.io
             .output
             .function_result((!value.is_null()).then_some(&bytes));
-        self.ready();
+        self.ready().await;
         Ok(())
     }
 
     /// Tells that the next query may come.
-    pub(super) fn ready(&mut self) {
+    pub(super) async fn ready(&mut self) {
+        self.session.unlocks_arrived().await;
         self.session.note_idle();
         self.say_notices();
         self.say_notifications();
@@ -561,7 +562,7 @@ impl<'a, S: Transport> Conversation<'a, S> {
         let cancel = &self.cancel;
         let sync = self.session.sync();
         self.io.run(|| cancel.leave(), pin!(sync)).await?;
-        self.ready();
+        self.ready().await;
         Ok(())
     }
 

@@ -39,7 +39,7 @@ impl<S: Transport> Conversation<'_, S> {
                 self.io.output.command_complete("START_REPLICATION");
             }
         }
-        self.ready();
+        self.ready().await;
         Ok(())
     }
 

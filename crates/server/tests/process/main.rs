@@ -51,5 +51,6 @@ mod streams;
 mod subscriptions;
 mod traces;
 mod two_phase;
+mod unlocks;
 mod upserts;
 mod workload;

@@ -312,6 +312,7 @@ impl Locking<'_> {
             LockWait::NoWait => WaitPolicy::NoWait,
             LockWait::SkipLocked => WaitPolicy::SkipLocked,
         };
+        self.transaction.note_explicit_locks();
         let locked = self.transaction.lock_row(key, lock.mode, policy).await;
         let value = match locked.map_err(|it| row_lock_error(it, policy, &ctx.catalog, key))? {
             LockedRow::Skipped | LockedRow::Unchanged(None) => return Ok(None),

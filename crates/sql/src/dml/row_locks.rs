@@ -469,6 +469,7 @@ impl Run {
     async fn lock(&self, txn: &mut Transaction, row: &[Datum]) -> Result<Locked> {
         let ctx = &self.ctx;
         let mut locked = Locked::Same;
+        txn.note_explicit_locks();
         for source in &self.query.sources {
             let (Some((mode, wait)), Some(key)) = (source.lock, source.identity.key(row)) else {
                 continue;

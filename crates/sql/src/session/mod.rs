@@ -287,6 +287,11 @@ impl Session {
         self.shared.end.clone()
     }
 
+    /// Waits until other nodes have released the locks that the client takes for released. To be called before it is asked for its next query.
+    pub fn unlocks_arrived(&self) -> types::MaybeReady<()> {
+        self.shared.advisory.unlocks().arrived()
+    }
+
     /// Names the rows and tables in the error of a deadlock or a conflict, which knows keys only.
     pub fn with_names(&self, error: Error) -> Error {
         txn::key_names::with_names(error, |key| {

@@ -31,7 +31,9 @@ impl Shared {
             let ended = asking
                 .iter()
                 .filter(|txn| self.touched.of(**txn).is_empty());
-            ended.for_each(|txn| server.unlock_all(*txn));
+            for txn in ended {
+                server.unlock_all(*txn);
+            }
         }
         if let Some(Claimed {
             from,

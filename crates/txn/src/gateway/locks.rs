@@ -6,6 +6,7 @@ use super::opening::ended;
 use super::touched::{LeaseMoved, Reach, Touch, stores};
 use crate::kv::{Key, LockMode, TxnId, WaitPolicy};
 use crate::shard_server::{Answer, Failure, Granted, LeaseId, Refusal, ShardServer};
+use crate::unlocks::{SentUnlock, Unlocks};
 use futures::FutureExt;
 use sharding::ShardId;
 use std::collections::BTreeMap;
@@ -185,6 +186,7 @@ impl Shared {
                 shared.answered(asked.clone(), answer)
             }
         };
+        // A part of the wait for the lock, and bounded as that is: each turn has spent `QUEUED` in a queue.
         let (asked, granted) = loop {
             let asking = Arc::clone(&self).ask(Target::At(key.clone()), begun.take(), &mut ask);
             if let Some(answered) = asking.await? {
@@ -254,7 +256,7 @@ impl Shared {
             let shard = router.route(key).shard.id;
             by_shard.entry(shard).or_default().push(key.clone());
         }
-        let touches = self.touched.of(txn);
+        let (touches, unlocks) = self.touched.for_unlock(txn);
         for (shard, keys) in by_shard {
             let had = |touch: &&Touch| {
                 // The shard may have been split off since the lock was granted.
@@ -267,7 +269,8 @@ impl Shared {
                 if touch.store == self.store {
                     self.local.unlock(shard, txn, &keys);
                 } else {
-                    self.server(touch.store).unlock(shard, txn, &keys);
+                    let sent = self.server(touch.store).unlock(shard, txn, &keys);
+                    self.note_unlock(unlocks.as_deref(), sent);
                 }
             }
         }
@@ -275,9 +278,11 @@ impl Shared {
 
     /// Each store at which it has locks passes over the keys of the others.
     pub(super) fn weaken(&self, txn: TxnId, keys: &[Key], mode: LockMode) {
-        for store in stores(&self.touched.of(txn)) {
+        let (touches, unlocks) = self.touched.for_unlock(txn);
+        for store in stores(&touches) {
             if self.is_finalized() || store == self.store {
-                self.server(store).weaken(txn, keys, mode);
+                let sent = self.server(store).weaken(txn, keys, mode);
+                self.note_unlock(unlocks.as_deref(), sent);
             }
         }
     }
@@ -303,15 +308,23 @@ impl Shared {
     /// The transaction has ended. `owner`: the store that releases by itself what it had when the commit came.
     pub(super) fn release(&self, txn: TxnId, owner: Option<StoreId>) {
         let is_heir = self.pools.leave(txn);
-        for store in stores(&self.touched.take(txn)) {
+        let (touches, unlocks) = self.touched.take(txn);
+        for store in stores(&touches) {
             if Some(store) == owner && !is_heir {
                 continue;
             }
             if store == self.store {
                 self.local.unlock_all(txn);
             } else {
-                self.server(store).unlock_all(txn);
+                let sent = self.server(store).unlock_all(txn);
+                self.note_unlock(unlocks.as_deref(), sent);
             }
+        }
+    }
+
+    fn note_unlock(&self, unlocks: Option<&Unlocks>, sent: Option<SentUnlock>) {
+        if let (Some(unlocks), Some(sent), true) = (unlocks, sent, self.is_finalized()) {
+            unlocks.note(sent);
         }
     }
 }

@@ -435,7 +435,8 @@ impl Shared {
         let lease = touch.lease.filter(|_| is_granted);
         let Some(noted) = self.touched.note_if_live(heir, Touch { lease, ..touch }) else {
             // Its release may have come first.
-            return self.server(touch.store).unlock_all(heir);
+            self.server(touch.store).unlock_all(heir);
+            return;
         };
         self.pools.with(|state| {
             let pool = state.pools.iter_mut().find(|pool| pool.name == name)?;

@@ -7,11 +7,13 @@
 
 use crate::advisory::is_name_of_locks;
 use crate::kv::{Key, TxnId};
+use crate::unlocks::Unlocks;
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use sharding::{ShardDescriptor, ShardId};
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use types::StoreId;
 
 use crate::shard_server::LeaseId;
@@ -62,6 +64,8 @@ struct Known {
     touches: Touches,
     /// A grant of the former lease may arrive after the claim, and a commit has a copy of the touches.
     carried: Vec<Carried>,
+    /// See [`crate::kv::Shards::note_next_unlock`].
+    unlocks: Option<Arc<Unlocks>>,
 }
 
 impl Known {
@@ -255,10 +259,25 @@ impl Touched {
             .unwrap_or_default()
     }
 
-    /// The transaction has ended.
-    pub(super) fn take(&self, txn: TxnId) -> Touches {
-        let known = self.part(txn).lock().remove(&txn);
-        known.unwrap_or_default().touches
+    pub(super) fn note_next_unlock(&self, txn: TxnId, unlocks: &Arc<Unlocks>) {
+        if let Some(known) = self.part(txn).lock().get_mut(&txn) {
+            known.unlocks = Some(Arc::clone(unlocks));
+        }
+    }
+
+    /// Some of its locks are released: its touches, and where that is to be noted.
+    pub(super) fn for_unlock(&self, txn: TxnId) -> (Touches, Option<Arc<Unlocks>>) {
+        let mut part = self.part(txn).lock();
+        let known = part.get_mut(&txn);
+        known.map_or_else(Default::default, |it| {
+            (it.touches.clone(), it.unlocks.take())
+        })
+    }
+
+    /// The same for a transaction that has ended.
+    pub(super) fn take(&self, txn: TxnId) -> (Touches, Option<Arc<Unlocks>>) {
+        let known = self.part(txn).lock().remove(&txn).unwrap_or_default();
+        (known.touches, known.unlocks)
     }
 
     /// All transactions with touches, by store.
@@ -366,8 +385,8 @@ mod tests {
         let live = BTreeMap::from([(StoreId(1), vec![txn]), (StoreId(2), vec![txn, TxnId(6)])]);
         assert_eq!(touched.live(), live);
 
-        assert_eq!(touched.take(txn).len(), 2);
-        assert!(touched.take(TxnId(7)).is_empty());
+        assert_eq!(touched.take(txn).0.len(), 2);
+        assert!(touched.take(TxnId(7)).0.is_empty());
         assert_eq!(touched.note_if_live(txn, touch(1, 1, Some(3))), None);
         touched.take(TxnId(6));
         assert!(touched.is_empty());

@@ -19,16 +19,23 @@ use crate::shard_server::{
     OpenAnswer, OpenRequest, SentCommit, ShardServer,
 };
 use crate::two_phase::HoldRequest;
+use crate::unlocks::SentUnlock;
 use bytes::Bytes;
+use futures::future::select;
 use sharding::ShardId;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 use tokio::sync::Semaphore;
 use types::env::{BoxFuture, CallError, Clock, Transport};
 use types::{Error, MaybeReady, SqlState, StoreId, Timestamp};
 
 /// Bytes of a release that may go ahead of other messages.
 const AHEAD_BYTES: usize = 4 << 10;
+/// Bytes of a release that is kept to be sent again: some thousand keys.
+const REPEATED_BYTES: usize = 64 << 10;
+/// How long a session waits for a release to arrive: more than any round trip takes.
+const UNLOCK_PATIENCE: Duration = Duration::from_secs(1);
 /// Reads of all sessions that are under way to one peer: half of the calls that a connection takes. More wait for their turn, so that
 /// neither they nor locks and commits are turned away.
 const READS_AT_ONCE: usize = 2048;
@@ -133,6 +140,28 @@ impl RemoteShards {
     fn tell(&self, notice: &Notice) {
         let frame = encode_notice(notice);
         self.link.transport.send(self.link.to, frame);
+    }
+
+    /// Sends a release. `may_go_ahead`: of other messages, if it is short.
+    fn release(&self, notice: &Notice, may_go_ahead: bool) -> Option<SentUnlock> {
+        let notice = encode_notice(notice);
+        let Link { transport, to, .. } = &*self.link;
+        match may_go_ahead && notice.len() <= AHEAD_BYTES {
+            true => transport.send_ahead(*to, notice.clone()),
+            false => transport.send(*to, notice.clone()),
+        }
+        if notice.len() > REPEATED_BYTES {
+            return None;
+        }
+        let (link, clock) = (Arc::clone(&self.link), Arc::clone(&self.clock));
+        Some(Box::new(move || {
+            Box::pin(async move {
+                // Whatever the answer: a roll call makes up for a release that is lost.
+                if let Ok(call) = link.call(link.node.now(), &Request::Repeat { notice }) {
+                    select(call, clock.sleep(UNLOCK_PATIENCE)).await;
+                }
+            })
+        }))
     }
 }
 
@@ -448,34 +477,31 @@ impl ShardServer for RemoteShards {
         self.ask(&Request::LetPass { waits }, queues)
     }
 
-    fn unlock(&self, shard: ShardId, txn: TxnId, keys: &[Key]) {
-        let frame = encode_notice(&Notice::Unlock {
+    fn unlock(&self, shard: ShardId, txn: TxnId, keys: &[Key]) -> Option<SentUnlock> {
+        let notice = Notice::Unlock {
             call: self.next_call(),
             shard,
             txn,
             keys: keys.to_vec(),
-        });
-        let Link { transport, to, .. } = &*self.link;
+        };
         // If the next request for one of the keys overtakes it, that key stays locked as it was.
-        match frame.len() <= AHEAD_BYTES {
-            true => transport.send_ahead(*to, frame),
-            false => transport.send(*to, frame),
-        }
+        self.release(&notice, true)
     }
 
-    fn weaken(&self, txn: TxnId, keys: &[Key], mode: LockMode) {
-        self.tell(&Notice::Weaken {
+    fn weaken(&self, txn: TxnId, keys: &[Key], mode: LockMode) -> Option<SentUnlock> {
+        let notice = Notice::Weaken {
             call: self.next_call(),
             txn,
             keys: keys.to_vec(),
             mode,
-        });
+        };
+        self.release(&notice, false)
     }
 
-    fn unlock_all(&self, txn: TxnId) {
+    fn unlock_all(&self, txn: TxnId) -> Option<SentUnlock> {
         let now = self.link.node.now();
         let call = self.next_call();
-        self.tell(&Notice::UnlockAll { call, txn, now });
+        self.release(&Notice::UnlockAll { call, txn, now }, false)
     }
 
     fn confirm(&self, shard: ShardId, request: ConfirmRequest) -> Answer<Timestamp> {

@@ -440,6 +440,10 @@ impl Service {
             Request::Hold(request) => respond(shards.hold(request), Response::Holds),
             Request::Waits { of } => respond(shards.waits(&of), Response::Waits),
             Request::LetPass { waits } => respond(shards.let_pass(&waits), Response::Waits),
+            Request::Repeat { notice } => {
+                self.message(from, notice);
+                MaybeReady::ready(Ok(Response::Done))
+            }
             Request::RollCall { live } => MaybeReady::ready(self.roll_call(from, sent, live)),
         }
     }

@@ -3,7 +3,9 @@
 use super::{NOTE_BYTES, Transaction};
 use crate::kv::{Committed, Key, LockMode, WaitPolicy};
 use crate::savepoint::SavepointId;
+use crate::unlocks::Unlocks;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use types::key::is_row_lock;
 use types::{MaybeReady, Result, Timestamp};
 
@@ -65,16 +67,45 @@ impl Transaction {
             at: self.snapshot.unwrap_or(Timestamp::ZERO),
             catalog_before: Timestamp::ZERO,
         };
-        let excludes =
-            |(key, note): (&Key, &Note)| note.asked > LockMode::KeyShare || is_row_lock(key);
-        if !self.locks.iter().any(excludes) {
+        if !self.keeps_others_out() {
             self.rollback();
             return MaybeReady::ready(Ok(committed));
         }
+        self.note_next_unlock();
         let confirmed = self.shared.shards.confirm_and_unlock(self.id);
         self.asked_for_locks = false;
         self.rollback();
         confirmed.map(move |confirmed| confirmed.map(|()| committed))
+    }
+
+    /// Whether it has more than the locks of tables that all writers share.
+    pub(super) fn keeps_others_out(&self) -> bool {
+        let mut locks = self.locks.iter();
+        locks.any(|(key, note)| note.asked > LockMode::KeyShare || is_row_lock(key))
+    }
+
+    /// A statement asks for locks by name, as FOR UPDATE and LOCK TABLE do. The commit may have to wait for their release.
+    pub fn note_explicit_locks(&mut self) {
+        self.has_explicit_locks = true;
+    }
+
+    /// Whether such a statement may have locked a key that the commit does not write, and so may not release by itself.
+    pub(super) fn has_locks_beside_writes(&self) -> bool {
+        let is_unwritten = |(key, note): (&Key, &Note)| {
+            note.asked > LockMode::KeyShare && !self.buffer.writes().may_hold(key)
+        };
+        self.has_explicit_locks && self.locks.iter().any(is_unwritten)
+    }
+
+    pub(crate) fn note_unlocks_in(&mut self, unlocks: &Arc<Unlocks>) {
+        self.unlocks = Some(Arc::clone(unlocks));
+    }
+
+    /// The session's client may rely on the release that follows.
+    pub(super) fn note_next_unlock(&self) {
+        if let Some(unlocks) = &self.unlocks {
+            self.shared.shards.note_next_unlock(self.id, unlocks);
+        }
     }
 
     /// Whether any lock of the key was asked for.
@@ -139,6 +170,7 @@ impl Transaction {
             }
         }
         for (mode, keys) in by_mode {
+            self.note_next_unlock();
             self.shared.shards.weaken(self.id, &keys, mode);
         }
     }

@@ -25,6 +25,7 @@ impl Session {
             ));
         }
         self.ensure_active();
+        self.active_mut()?.txn.note_explicit_locks();
         let exclusive = mode != TableLockMode::AsWriter;
         let needed = Privileges::of(if exclusive { "wdDm" } else { "arwdDm" });
         let policy = match no_wait {

@@ -305,9 +305,9 @@ impl ShardServer for FakeStore {
         state.wake();
     }
 
-    fn unlock(&self, shard: ShardId, txn: TxnId, keys: &[Key]) {
+    fn unlock(&self, shard: ShardId, txn: TxnId, keys: &[Key]) -> Option<crate::SentUnlock> {
         if !self.hears() {
-            return;
+            return None;
         }
         let mut state = self.cluster.state.lock();
         state.log.push((self.me, "unlock"));
@@ -317,15 +317,17 @@ impl ShardServer for FakeStore {
             }
         }
         state.wake();
+        None
     }
 
-    fn unlock_all(&self, txn: TxnId) {
+    fn unlock_all(&self, txn: TxnId) -> Option<crate::SentUnlock> {
         if !self.hears() {
-            return;
+            return None;
         }
         let mut state = self.cluster.state.lock();
         state.log.push((self.me, "unlock_all"));
         state.unlock_all(self.me, txn);
+        None
     }
 
     fn confirm(&self, shard: ShardId, request: ConfirmRequest) -> Answer<Timestamp> {

@@ -205,6 +205,33 @@ fn a_release_that_was_lost_is_made_up_for_by_roll_calls() {
 }
 
 #[test]
+fn a_release_that_is_waited_for_arrives_though_its_message_does_not() {
+    let cluster = three_shards();
+    let client = Client {
+        cluster: Arc::clone(&cluster),
+        gateway: cluster.gateway_over_wire(1),
+    };
+    let unlocks = Arc::new(crate::Unlocks::default());
+    cluster.state.lock().deaf.insert(StoreId(3));
+    for k in ["w", "x", "y"] {
+        client.lock(T1, k, LockMode::Update).expect("granted");
+    }
+    client.gateway.note_next_unlock(T1, &unlocks);
+    client.gateway.unlock(T1, &[key("w"), key("x")]);
+    client.gateway.unlock(T1, &[key("y")]);
+    client.lock(T1, "x", LockMode::Update).expect("again");
+    assert_eq!(cluster.locked(), 3);
+    client.wait(unlocks.arrived());
+    assert_eq!(cluster.locked(), 2, "x was asked for since; y is not noted");
+
+    client.gateway.note_next_unlock(T1, &unlocks);
+    client.gateway.unlock_all(T1);
+    client.wait(unlocks.arrived());
+    assert_eq!(cluster.locked(), 0);
+    assert!(matches!(unlocks.arrived(), MaybeReady::Ready(_)));
+}
+
+#[test]
 fn roll_calls_end_with_the_gateway() {
     let cluster = Cluster::new(1);
     let gateway = cluster.gateway(1);

@@ -14,6 +14,7 @@ use crate::near::{Announcement, FollowRequest, NearRequest};
 use crate::part::Part;
 use crate::shard_server::{ConfirmRequest, InheritRequest, LeaseId, OpenRequest, SentCommit};
 use crate::two_phase::HoldRequest;
+use bytes::Bytes;
 use sharding::ShardId;
 use std::sync::Arc;
 use types::Timestamp;
@@ -55,6 +56,7 @@ const LOCK_ROWS: u8 = 0x3f;
 const WEAKEN: u8 = LOCK;
 const LET_PASS: u8 = FORGET;
 const CLAIM: u8 = UNLOCK;
+const REPEAT: u8 = UNLOCK_ALL;
 const REMIND: u8 = INHERIT;
 
 /// [`WaitPolicy`] with the time that is left in place of an instant of the asker's clock.
@@ -170,6 +172,10 @@ pub enum Request {
         shard: ShardId,
         live: Vec<TxnId>,
     },
+    /// The frame of a [`Notice`] that has been sent already, for an answer that tells of its arrival.
+    Repeat {
+        notice: Bytes,
+    },
     Advance {
         shard: ShardId,
         txn: TxnId,
@@ -262,6 +268,7 @@ impl Request {
                 None => ("shard.commit", Some(*shard)),
             },
             Request::Stage { shard, .. } => ("shard.stage", Some(*shard)),
+            Request::Repeat { .. } => ("shard.unlock", None),
             Request::Hold(_) => ("shard.hold", None),
             Request::RollCall { .. } => ("shard.roll_call", None),
             Request::Waits { .. } => ("shard.waits", None),

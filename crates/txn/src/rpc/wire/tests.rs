@@ -221,6 +221,7 @@ fn request() -> impl Strategy<Value = Request> {
                     },
                 }
             ),
+        bytes().prop_map(|notice| Request::Repeat { notice }),
         (any::<u64>(), shard(), vec(txn(), 0..3)).prop_map(|(call, shard, live)| Request::Claim {
             call,
             shard,

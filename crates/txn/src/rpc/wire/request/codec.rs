@@ -7,8 +7,8 @@ use super::arguments::{
 use super::{
     ADVANCE, ANNOUNCE, CHANGES, CLAIM, COMMIT, COMMIT_STAGED, CONFIRM, DECIDE, FOLLOW, GET,
     HISTORY, HOLD, INHERIT, INQUIRE, IS_UNCHANGED, IS_UNWRITTEN, LET_PASS, LOCK, LOCK_FRESH,
-    LOCK_ROWS, NEAR_TIMESTAMP, NEWEST_VERSION, OPEN, READ_TIMESTAMP, RECALL, ROLL_CALL, Request,
-    SCAN, STAGE, WAITS,
+    LOCK_ROWS, NEAR_TIMESTAMP, NEWEST_VERSION, OPEN, READ_TIMESTAMP, RECALL, REPEAT, ROLL_CALL,
+    Request, SCAN, STAGE, WAITS,
 };
 use crate::kv::{Key, Staged, TxnId, Value};
 use crate::part::Part;
@@ -56,6 +56,7 @@ fn kind(request: &Request) -> u8 {
         Request::Confirm { .. } => CONFIRM,
         Request::Inherit { .. } => INHERIT,
         Request::Claim { .. } => CLAIM,
+        Request::Repeat { .. } => REPEAT,
         Request::Advance { .. } => ADVANCE,
         Request::Decide { .. } => DECIDE,
         Request::Recall { .. } => RECALL,
@@ -197,6 +198,7 @@ fn put_request(out: &mut Vec<u8>, request: &Request) {
             put_varint(out, shard.0);
             put_txns(out, live);
         }
+        Request::Repeat { notice } => put_bytes(out, notice),
         Request::Advance {
             shard,
             txn,
@@ -380,6 +382,9 @@ fn read_request(reader: &mut Reader, kind: u8) -> Option<Request> {
             call: reader.varint()?,
             shard: shard(reader)?,
             live: txns(reader)?,
+        },
+        REPEAT => Request::Repeat {
+            notice: reader.bytes()?,
         },
         ADVANCE => Request::Advance {
             shard: shard(reader)?,
