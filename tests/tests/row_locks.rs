@@ -168,18 +168,25 @@ fn a_cursor_that_locks_rows_has_the_lock_of_their_table_and_leaves_none_behind()
         ),
     );
     let declare = "DECLARE c CURSOR FOR SELECT * FROM t FOR UPDATE";
+    let join = "DECLARE c CURSOR FOR SELECT id FROM t JOIN t u USING (id) FOR UPDATE";
     for (sql, state) in [
         ("SELECT opens('c')", "0A000"),
         ("SELECT nests('c')", "0A000"),
+        (&format!("{declare}; SELECT fetches('c')"), "0A000"),
+        (&format!("{join}; SELECT fetches('c')"), "0A000"),
         (&format!("SET TRANSACTION READ ONLY; {declare}"), "25006"),
+        (&format!("SET TRANSACTION READ ONLY; {join}"), "25006"),
     ] {
         let error = stage.act(0, sql).expect("no wait").expect_err(sql);
         assert_eq!(error.state.as_str(), state, "{sql}");
+        assert_eq!(stage.lock_counts(), (0, 0), "{sql}");
     }
 
-    stage.ok(0, &format!("BEGIN; {declare}"));
-    assert_eq!(stage.ok(0, "SELECT fetches('c')"), ["1"]);
-    stage.ok(0, "COMMIT");
+    let locks =
+        "CREATE FUNCTION locks() RETURNS int LANGUAGE plpgsql AS 'BEGIN LOCK t; RETURN 1; END'";
+    stage.ok(0, locks);
+    stage.ok(0, &stable("calls", "SELECT locks()"));
+    stage.ok(0, "BEGIN READ ONLY; SELECT calls('c'); COMMIT");
     assert_eq!(stage.lock_counts(), (0, 0));
 
     stage.ok(1, "BEGIN; ALTER TABLE t ADD v int DEFAULT 7");
@@ -191,6 +198,28 @@ fn a_cursor_that_locks_rows_has_the_lock_of_their_table_and_leaves_none_behind()
     assert_eq!(stage.ok(0, "FETCH c"), ["1|7"]);
     stage.ok(0, "COMMIT");
     stage.wait(1).expect("truncated");
+}
+
+#[test]
+fn a_serializable_cursor_has_a_current_row_and_what_it_reads_counts() {
+    for executor in ["auto", "datafusion"] {
+        let mut stage = Stage::new(1, 2);
+        stage.ok(
+            0,
+            "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 0), (2, 0)",
+        );
+        for (who, steps) in [(0, "MOVE c; MOVE c; MOVE PRIOR c"), (1, "MOVE 2 c")] {
+            stage.ok(who, &format!("SET phantom.executor = '{executor}'"));
+            stage.ok(who, "BEGIN ISOLATION LEVEL SERIALIZABLE");
+            stage.ok(who, "DECLARE c CURSOR FOR SELECT * FROM t");
+            stage.ok(who, steps);
+            let updated = stage.ok(who, "UPDATE t SET v = 1 WHERE CURRENT OF c");
+            assert_eq!(updated, ["UPDATE 1"]);
+        }
+        stage.ok(0, "COMMIT");
+        let skewed = stage.act(1, "COMMIT").expect("no wait");
+        assert_eq!(skewed.expect_err(executor).state.as_str(), "40001");
+    }
 }
 
 fn play(stage: &mut Stage, first: &str, second: &str, end: &str) -> String {

@@ -595,7 +595,7 @@ pub trait Shards: Send + Sync + 'static {
     }
 
     /// What the next release of locks of `txn`, or its commit, sends to other nodes is noted in `unlocks`.
-    fn note_next_unlock(&self, _txn: TxnId, _releases: &Arc<crate::Unlocks>) {}
+    fn note_next_unlock(&self, _txn: TxnId, _unlocks: &Arc<crate::Unlocks>) {}
 
     /// Releases these locks (rollback to savepoint).
     fn unlock(&self, txn: TxnId, keys: &[Key]);

@@ -620,9 +620,7 @@ impl Transaction {
     /// its snapshot.
     fn validates(&self) -> bool {
         self.isolation == Isolation::Serializable
-            && (!self.read_only
-                || self.is_read_only_in_part
-                || matches!(self.state, State::View { .. }))
+            && (!self.read_only || self.is_read_only_in_part || self.is_view())
     }
 
     fn note_key(&mut self, key: &[u8]) -> Result<()> {

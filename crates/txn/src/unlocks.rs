@@ -1,4 +1,4 @@
-//! Releases of locks at other nodes, for a session that waits until they have arrived.
+//! Releases of locks at other nodes, for a session that waits until they have arrived (decision 98).
 //!
 //! A release is a message without an answer. A client that has heard of its ROLLBACK or `pg_advisory_unlock` may ask for the lock at a third node before
 //! that message arrives, and NOWAIT, SKIP LOCKED or `pg_try_advisory_lock` would find it taken.

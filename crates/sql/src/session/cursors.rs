@@ -131,21 +131,23 @@ impl Session {
         Ok(Some(Source::Traced(columns, Box::new(rows))))
     }
 
-    /// A cursor that locks rows has the locks of their tables from its start, as a query has. So its transaction also releases
-    /// those of rows that a stable routine fetches. Gives the plan for the definitions that it may have waited for.
+    /// A cursor that locks rows has the locks of their tables from its start, as a query has. Gives the plan for the definitions
+    /// that it may have waited for.
     async fn lock_tables_of_cursor(
         &mut self,
         prepared: &Arc<Prepared>,
         params: &[Datum],
     ) -> Result<Arc<Prepared>> {
-        if !matches!(&prepared.plan, Plan::Query { analyzed, .. } if !analyzed.locking.is_empty()) {
-            return Ok(Arc::clone(prepared));
-        }
+        let tables = match &prepared.plan {
+            Plan::Query { analyzed, .. } if !analyzed.locking.is_empty() => {
+                self.tables_with_locked_rows(prepared, params)
+            }
+            Plan::With(plan) => plan.lock_keys().map(<[u8]>::to_vec).collect(),
+            _ => return Ok(Arc::clone(prepared)),
+        };
         self.ensure_active();
-        let locked = prepared.query_locks.iter().map(Vec::as_slice);
-        self.admit_writes("SELECT FOR UPDATE", locked)?;
-        let tables = self.tables_with_locked_rows(prepared, params);
         let tables: Vec<&[u8]> = tables.iter().map(Vec::as_slice).collect();
+        self.admit_writes("SELECT FOR UPDATE", tables.iter().copied())?;
         self.begin_with(&tables, ReadScope::All, None).await?;
         let current = self.current_with(Arc::clone(prepared), params.into());
         Ok(current.await?.0)

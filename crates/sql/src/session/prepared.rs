@@ -403,10 +403,6 @@ impl Session {
         declared: &[Option<SqlType>],
         values: &[Datum],
     ) -> Result<Option<dml::TracedQuery>> {
-        if self.needs_reads_noted() {
-            // What is read must be known before the transaction goes on.
-            return Ok(None);
-        }
         let (context, catalog) = (self.context_without_rows(), self.catalog());
         let (variables, calls) = (self.routines.variables.clone(), Default::default());
         let surrounding = Surrounding {

@@ -196,8 +196,10 @@ impl Transaction {
             .filter(|(key, _)| !self.locks.contains_key(*key));
         let bytes = new.map(|(key, _)| key.len() + NOTE_BYTES).sum();
         self.pay_notes(bytes)?;
+        if !locks.is_empty() {
+            self.begin_to_lock()?;
+        }
         self.begin_choice();
-        self.asked_for_locks |= !locks.is_empty();
         let asked = self.shared.shards.open(&Opening {
             txn: self.id,
             tables: &tables,
@@ -403,7 +405,7 @@ impl Transaction {
         if self.holds(key, mode) {
             return Ok(None);
         }
-        self.asked_for_locks = true;
+        self.begin_to_lock()?;
         let asked = self.shared.shards.open(&Opening {
             txn: self.id,
             tables: &[],

@@ -7,7 +7,7 @@ use crate::unlocks::Unlocks;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use types::key::is_row_lock;
-use types::{MaybeReady, Result, Timestamp};
+use types::{Error, MaybeReady, Result, Timestamp};
 
 /// The locks of a short transaction are noted without growing.
 const USUAL_LOCKS: usize = 14;
@@ -50,7 +50,9 @@ impl Transaction {
         {
             return MaybeReady::ready(Err(error));
         }
-        self.asked_for_locks = true;
+        if let Err(error) = self.begin_to_lock() {
+            return MaybeReady::ready(Err(error));
+        }
         let answer = self.shared.shards.lock(self.id, key, mode, policy);
         match &answer {
             MaybeReady::Ready(Some(Ok(true))) => self.note_lock(key, mode, true),
@@ -59,6 +61,18 @@ impl Transaction {
             MaybeReady::Pending(_) => self.note_lock(key, mode, false),
         }
         answer
+    }
+
+    /// Before the shards are asked. A view is refused (0A000): its transaction would not know of the lock, and never release it.
+    pub(super) fn begin_to_lock(&mut self) -> Result<()> {
+        if self.is_view() {
+            return Err(
+                Error::unsupported("locking within a routine that is not volatile")
+                    .hint("Declare the routine VOLATILE."),
+            );
+        }
+        self.asked_for_locks = true;
+        Ok(())
     }
 
     /// A lock that keeps others out may be all that the transaction is for. So it fails as a writer does if that was lost.

@@ -92,7 +92,7 @@ impl Transaction {
 
     /// Returns whether all were granted.
     async fn lock_together(&mut self, keys: &[Placed], mode: LockMode) -> Result<bool> {
-        self.asked_for_locks = true;
+        self.begin_to_lock()?;
         // If this future is dropped, the locks may be granted all the same. That of a written key is never given back.
         let mut asked_before = Vec::with_capacity(keys.len());
         for (key, _) in keys {

@@ -40,6 +40,11 @@ impl Transaction {
                 }
     }
 
+    /// See [`Transaction::view`].
+    pub fn is_view(&self) -> bool {
+        matches!(self.state, State::View { .. })
+    }
+
     pub fn has_ended(&self) -> bool {
         self.state == State::Ended
     }

@@ -224,9 +224,9 @@ impl Server<'_> {
             request.firing.take(),
         );
         let is_volatile = callee.routine.volatility == Volatility::Volatile || firing.is_some();
-        let (is_lent, may_write) = {
+        let (is_lent, is_view) = {
             let lent = self.queue.lent.lock();
-            (!lent.has_ended(), lent.may_write())
+            (!lent.has_ended(), lent.is_view())
         };
         let lender = match self.session.routines.lender.clone() {
             Some(outer) if !callee.only_reads => Some(outer),
@@ -242,7 +242,7 @@ impl Server<'_> {
             false => view.at,
         };
         let outer = self.session.routines.lender.clone();
-        if is_lent && may_write {
+        if is_lent && !is_view {
             self.session.routines.lender = Some(Arc::clone(&self.queue));
         }
         let viewing = Viewing {
