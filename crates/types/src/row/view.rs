@@ -71,7 +71,7 @@ impl<'a> RowView<'a> {
         self.len() == 0
     }
 
-    /// What [`put_writer`] has left behind the last column.
+    /// What [`super::put_writer`] has left behind the last column.
     pub fn writer(&self) -> Xid {
         let end = match self.layout.variable_count[self.columns] as usize {
             0 => Some(0),
