@@ -214,17 +214,22 @@ impl Shared {
         self.tell_all(span, advance).await
     }
 
+    /// Each shard by itself: the one that the commit waits for is slow to answer this, too.
     async fn keep_alive(
         self: &Arc<Self>,
         txn: TxnId,
         spans: &Arc<[(Key, Key)]>,
     ) -> std::convert::Infallible {
-        loop {
-            self.env.clock.sleep(KEEP_ALIVE).await;
-            let told = spans.iter();
-            // Whoever does not hear it may give the transaction up.
-            join_all(told.map(|span| self.advance(txn, span, Timestamp::ZERO))).await;
-        }
+        self.env.clock.sleep(KEEP_ALIVE).await;
+        let each = spans.iter().map(|span| async move {
+            loop {
+                // A shard that does not hear it may give the transaction up.
+                let _ = self.advance(txn, span, Timestamp::ZERO).await;
+                self.env.clock.sleep(KEEP_ALIVE).await;
+            }
+        });
+        let _: Vec<std::convert::Infallible> = join_all(each).await;
+        std::future::pending().await
     }
 
     /// One shard's share: where its locks are if it has any, else wherever the lease is. See the module for one that meets a split.

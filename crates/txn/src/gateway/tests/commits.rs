@@ -1,6 +1,7 @@
 //! Commits in one shard and in several.
 
 use super::*;
+use std::time::Duration;
 
 #[test]
 fn a_commit_whose_answer_is_lost_has_an_unknown_outcome_and_is_sent_once() {
@@ -193,4 +194,28 @@ fn a_commit_tells_its_level_unless_the_previous_release_may_hear_it() {
             assert_eq!(cluster.state.lock().isolation, told);
         }
     }
+}
+
+#[test]
+fn while_a_commit_waits_for_one_shard_the_others_keep_hearing_of_it() {
+    let cluster = three_shards();
+    let client = Client::at(&cluster, 1);
+    cluster.move_lease(2, None);
+    let (world, commit) = (&cluster.world, write(T1, &["a", "m", "x"]));
+    let began = world.now();
+    let story = async {
+        let election = async {
+            world.env().clock.sleep(Duration::from_secs(2)).await;
+            let asked = cluster.asked();
+            cluster.move_lease(2, Some(2));
+            asked
+        };
+        futures::join!(client.gateway.commit(commit), election)
+    };
+    let (committed, asked) = world.run_in_steps(story);
+    committed.expect("committed after the election");
+    assert!(world.now() - began >= Duration::from_secs(2));
+    // The search for the second shard asks each store as often; only the third has a shard to be told besides.
+    let told = |store| asked.iter().filter(|it| **it == (store, "advance")).count();
+    assert!(told(3) >= told(2) + 4, "{asked:?}");
 }
