@@ -108,6 +108,8 @@ impl Policy {
 pub struct Planned {
     pub step: Move,
     pub reason: String,
+    /// It hands a lease over only to even out load or numbers, and can wait: see [`Rests`](crate::Rests).
+    pub can_wait: bool,
 }
 
 /// See the module.

@@ -157,6 +157,7 @@ pub(crate) struct Manager {
     /// Shards that have too much load.
     hot: Mutex<hot::Watch>,
     clients: Mutex<cluster::Clients>,
+    rests: Mutex<cluster::Rests>,
     /// Shards that are being moved by this manager.
     moving: Mutex<BTreeMap<ShardId, Move>>,
     /// Moves that this store carries out for any manager, as their shards' leader.
@@ -227,6 +228,7 @@ impl Manager {
                 parts.options.load.follow_after,
                 parts.options.load.quiet_for,
             )),
+            rests: Mutex::default(),
             targets: Mutex::default(),
             registered: AtomicBool::new(false),
             met: Mutex::default(),

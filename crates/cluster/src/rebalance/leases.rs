@@ -168,7 +168,7 @@ impl Plan<'_> {
             }
             if let Some(to) = self.relief(at, difference) {
                 let reason = self.load_reason(self.row(at).holder(), to);
-                self.transfer_lease(at, to, reason);
+                self.balance_lease(at, to, reason);
             }
         }
     }
@@ -278,7 +278,7 @@ impl Plan<'_> {
                 let (many, few) = (gauge.amount(from), gauge.amount(to));
                 let (holder, next) = (self.stores.id(from), self.stores.id(to));
                 let reason = format!("lease balance: {many} on store {holder}, {few} on {next}");
-                self.transfer_lease(at, to, reason);
+                self.balance_lease(at, to, reason);
             }
         }
     }

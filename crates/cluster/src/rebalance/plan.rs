@@ -155,12 +155,22 @@ impl<'a> Plan<'a> {
             Move::AddReplica { .. } | Move::AddLearner { .. } | Move::SetVoters { .. } => {}
         }
         self.rows.all[at].is_touched = true;
-        self.moves.push(Planned { step, reason });
+        self.moves.push(Planned {
+            step,
+            reason,
+            can_wait: false,
+        });
     }
 
     pub(super) fn transfer_lease(&mut self, at: usize, to: Slot, reason: String) {
         let (shard, to) = (self.shard(at).id, self.stores.id(to));
         self.step(at, Move::TransferLease { shard, to }, reason);
+    }
+
+    /// The same, only for balance.
+    pub(super) fn balance_lease(&mut self, at: usize, to: Slot, reason: String) {
+        self.transfer_lease(at, to, reason);
+        self.moves.last_mut().expect("just planned").can_wait = true;
     }
 
     pub(super) fn move_replica(&mut self, at: usize, from: Slot, to: Slot, reason: String) {

@@ -244,6 +244,7 @@ impl Manager {
             // It takes replicas in a moment. What is shared out without it would be copied once more.
             plan.retain(|planned| !matches!(planned.step, Move::MoveReplica { .. }));
         }
+        (self.rests.lock()).admit(&mut plan, &view, self.now_millis());
         for some in plan.chunks(pace::starts_at_once(plan.len())) {
             let mut starts = Vec::new();
             for planned in some {
@@ -543,6 +544,7 @@ fn left_over(leaders: &Leaders<'_>, moving: &Moving) -> Vec<Planned> {
                     from: replica.store,
                 },
                 reason: "it was left over by a move that did not end".to_owned(),
+                can_wait: false,
             })
     });
     left.collect()
