@@ -451,6 +451,10 @@ fn cast_time(datum: &Datum, to: &SqlType, ctx: &FormatContext) -> Option<Result<
         (Datum::Time(v), SqlType::Interval(_)) => {
             Ok(Datum::Interval(crate::Interval::new(0, 0, *v)))
         }
+        (Datum::Interval(v), SqlType::Time(_)) if !v.is_finite() => Err(Error::new(
+            SqlState::DATETIME_FIELD_OVERFLOW,
+            "cannot convert infinite interval to time",
+        )),
         (Datum::Interval(v), SqlType::Time(_)) => {
             Ok(Datum::Time(v.micros.rem_euclid(MICROS_PER_DAY)))
         }

@@ -3,7 +3,7 @@
 //! `extract` and `date_trunc` are in [`crate::extract`].
 
 use crate::datetime::*;
-use crate::interval::MICROS_PER_DAY;
+use crate::interval::{self, MICROS_PER_DAY};
 use crate::timezone::TimeZone;
 use crate::{Error, Interval, Result, SqlState};
 
@@ -29,9 +29,30 @@ fn add_calendar(local: i64, interval: &Interval) -> Result<i64> {
         .and_then(check_timestamp)
 }
 
+/// Of a timestamp and an interval of which one or both are infinite.
+fn infinite_sum(micros: i64, interval: &Interval) -> Result<i64> {
+    let end = match interval.is_positive() {
+        _ if interval.is_finite() => micros,
+        true => TIMESTAMP_INFINITY,
+        false => TIMESTAMP_NEG_INFINITY,
+    };
+    match timestamp_is_finite(micros) || micros == end {
+        true => Ok(end),
+        false => Err(timestamp_out_of_range()),
+    }
+}
+
+/// Between two timestamps of which one or both are infinite.
+fn infinite_difference(a: i64, b: i64) -> Result<Interval> {
+    match a == b {
+        true => Err(interval::out_of_range()),
+        false => Ok(Interval::infinity(a > b)),
+    }
+}
+
 pub fn timestamp_plus_interval(micros: i64, interval: &Interval) -> Result<i64> {
-    if !timestamp_is_finite(micros) {
-        return Ok(micros);
+    if !timestamp_is_finite(micros) || !interval.is_finite() {
+        return infinite_sum(micros, interval);
     }
     add_calendar(micros, interval)?
         .checked_add(interval.micros)
@@ -41,8 +62,8 @@ pub fn timestamp_plus_interval(micros: i64, interval: &Interval) -> Result<i64> 
 
 /// Months and days are added on the wall clock of `zone`, time to the instant.
 pub fn timestamptz_plus_interval(micros: i64, interval: &Interval, zone: &TimeZone) -> Result<i64> {
-    if !timestamp_is_finite(micros) {
-        return Ok(micros);
+    if !timestamp_is_finite(micros) || !interval.is_finite() {
+        return infinite_sum(micros, interval);
     }
     let moved = if interval.months == 0 && interval.days == 0 {
         micros
@@ -91,31 +112,23 @@ pub fn date_minus_date(a: i32, b: i32) -> Result<i32> {
 }
 
 /// `time + interval`: around the clock.
-pub fn time_plus_interval(time: i64, interval: &Interval) -> i64 {
-    (time + interval.micros % MICROS_PER_DAY).rem_euclid(MICROS_PER_DAY)
+pub fn time_plus_interval(time: i64, interval: &Interval) -> Result<i64> {
+    Ok((time + interval.around_the_clock()?).rem_euclid(MICROS_PER_DAY))
 }
 
 /// `timestamp - timestamp`: days and time, no months.
 pub fn timestamp_minus_timestamp(a: i64, b: i64) -> Result<Interval> {
     if !timestamp_is_finite(a) || !timestamp_is_finite(b) {
-        return Err(Error::new(
-            SqlState::DATETIME_FIELD_OVERFLOW,
-            "cannot subtract infinite timestamps",
-        ));
+        return infinite_difference(a, b);
     }
-    let span = a
-        .checked_sub(b)
-        .ok_or_else(|| Error::new(SqlState::DATETIME_FIELD_OVERFLOW, "interval out of range"))?;
+    let span = a.checked_sub(b).ok_or_else(interval::out_of_range)?;
     Interval::new(0, 0, span).justify_hours()
 }
 
 /// `age(a, b)`: years, months and days as people count them. Takes wall-clock times.
 pub fn age(a: i64, b: i64) -> Result<Interval> {
     if !timestamp_is_finite(a) || !timestamp_is_finite(b) {
-        return Err(Error::new(
-            SqlState::DATETIME_FIELD_OVERFLOW,
-            "timestamp out of range",
-        ));
+        return infinite_difference(a, b);
     }
     let (late, early, sign) = if a >= b { (a, b, 1) } else { (b, a, -1) };
     let (x, y) = (Civil::from_timestamp(late), Civil::from_timestamp(early));
@@ -140,6 +153,12 @@ pub fn age(a: i64, b: i64) -> Result<Interval> {
 
 /// `date_bin(stride, source, origin)`.
 pub fn date_bin(stride: &Interval, source: i64, origin: i64) -> Result<i64> {
+    if !stride.is_finite() {
+        return Err(Error::new(
+            SqlState::DATETIME_FIELD_OVERFLOW,
+            "timestamps cannot be binned into infinite intervals",
+        ));
+    }
     if stride.months != 0 {
         return Err(Error::new(
             SqlState::FEATURE_NOT_SUPPORTED,
@@ -149,7 +168,7 @@ pub fn date_bin(stride: &Interval, source: i64, origin: i64) -> Result<i64> {
     let width = i64::from(stride.days)
         .checked_mul(MICROS_PER_DAY)
         .and_then(|d| d.checked_add(stride.micros))
-        .ok_or_else(|| Error::new(SqlState::DATETIME_FIELD_OVERFLOW, "interval out of range"))?;
+        .ok_or_else(interval::out_of_range)?;
     if width <= 0 {
         return Err(Error::new(
             SqlState::DATETIME_FIELD_OVERFLOW,
@@ -225,7 +244,7 @@ pub fn make_interval(
     weeks_days: (i32, i32),
     (hours, minutes, seconds): (i32, i32, f64),
 ) -> Result<Interval> {
-    let refuse = || Error::new(SqlState::DATETIME_FIELD_OVERFLOW, "interval out of range");
+    let refuse = interval::out_of_range;
     if !seconds.is_finite() || seconds.abs() > 9e12 {
         return Err(refuse());
     }

@@ -284,7 +284,7 @@ pub fn extract_interval(name: &str, value: &Interval) -> Result<Option<Numeric>>
     const MICROS_PER_YEAR: i128 = 31_557_600_000_000;
     let field = Field::parse(name).ok_or_else(|| unknown_unit(name, NAME))?;
     let months = i64::from(value.months);
-    Ok(match field {
+    let part = match field {
         Field::Day => whole(i64::from(value.days)),
         Field::Month => whole(months % 12),
         Field::Week => whole(i64::from(value.days) / 7),
@@ -301,6 +301,12 @@ pub fn extract_interval(name: &str, value: &Interval) -> Result<Option<Numeric>>
             Some(Numeric::from_i128(micros, 6))
         }
         _ => Some(time_part(field, value.micros).ok_or_else(|| unsupported_unit(name, NAME))?),
+    };
+    Ok(match field {
+        _ if value.is_finite() => part,
+        // Unlike those of a timestamp, these two grow without end.
+        Field::Day | Field::Hour => infinite(value.is_positive(), Field::Epoch),
+        _ => infinite(value.is_positive(), field),
     })
 }
 
@@ -360,7 +366,7 @@ pub fn trunc_interval(name: &str, value: &Interval) -> Result<Interval> {
     let field = Field::parse(name).ok_or_else(|| unknown_unit(name, NAME))?;
     let months = |unit: i32| Interval::new(value.months / unit * unit, 0, 0);
     let micros = |unit: i64| Interval::new(value.months, value.days, value.micros / unit * unit);
-    Ok(match field {
+    let cut = match field {
         Field::Millennium => months(12_000),
         Field::Century => months(1200),
         Field::Decade => months(120),
@@ -374,7 +380,8 @@ pub fn trunc_interval(name: &str, value: &Interval) -> Result<Interval> {
         Field::Milliseconds => micros(1000),
         Field::Microseconds => *value,
         _ => return Err(unsupported_unit(name, NAME)),
-    })
+    };
+    Ok(if value.is_finite() { cut } else { *value })
 }
 
 #[cfg(test)]

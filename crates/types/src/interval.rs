@@ -10,6 +10,8 @@ use std::hash::{Hash, Hasher};
 
 /// A span of time. The three parts are independent: a month has no fixed number of days, a day no
 /// fixed number of hours. Comparison uses 30-day months and 24-hour days, so `1 mon` = `30 days`.
+///
+/// The longest and the shortest value are the two infinities, as in PostgreSQL 17. So they need no rule of their own in keys, rows or the protocol.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Interval {
     pub months: i32,
@@ -64,12 +66,54 @@ impl Hash for Interval {
     }
 }
 
-fn out_of_range() -> Error {
+pub(crate) fn out_of_range() -> Error {
     Error::new(SqlState::DATETIME_FIELD_OVERFLOW, "interval out of range")
+}
+
+/// Of a product or quotient with an infinity, which may be no number, as zero times infinity.
+fn infinity_of(result: f64) -> Result<Interval> {
+    match result.is_nan() {
+        true => Err(out_of_range()),
+        false => Ok(Interval::infinity(result > 0.0)),
+    }
 }
 
 impl Interval {
     pub const ZERO: Interval = Interval::new(0, 0, 0);
+    pub const INFINITY: Interval = Interval::new(i32::MAX, i32::MAX, i64::MAX);
+    pub const NEG_INFINITY: Interval = Interval::new(i32::MIN, i32::MIN, i64::MIN);
+
+    pub fn infinity(is_positive: bool) -> Interval {
+        match is_positive {
+            true => Interval::INFINITY,
+            false => Interval::NEG_INFINITY,
+        }
+    }
+
+    pub fn is_finite(&self) -> bool {
+        !matches!(
+            (self.months, self.days, self.micros),
+            (i32::MAX, i32::MAX, i64::MAX) | (i32::MIN, i32::MIN, i64::MIN)
+        )
+    }
+
+    pub fn is_positive(&self) -> bool {
+        self.comparable_micros() > 0
+    }
+
+    /// The result of a computation with finite values, which must not be taken for an infinity: 22008.
+    fn finite(self) -> Result<Interval> {
+        self.is_finite().then_some(self).ok_or_else(out_of_range)
+    }
+
+    /// What it moves a time of day by, in microseconds below a day. 22008 for an infinity.
+    pub fn around_the_clock(&self) -> Result<i64> {
+        if !self.is_finite() {
+            let message = "cannot add or subtract an infinite interval and a time of day";
+            return Err(Error::new(SqlState::DATETIME_FIELD_OVERFLOW, message));
+        }
+        Ok(self.micros % MICROS_PER_DAY)
+    }
 
     /// An interval of this length by 30-day months, largest units first. `None` if too long.
     pub fn from_comparable_micros(micros: i128) -> Option<Interval> {
@@ -90,7 +134,13 @@ impl Interval {
     }
 
     pub fn checked_add(&self, other: &Interval) -> Result<Interval> {
-        Ok(Interval {
+        match (self.is_finite(), other.is_finite()) {
+            (true, true) => {}
+            (false, false) if self != other => return Err(out_of_range()),
+            (false, _) => return Ok(*self),
+            (true, false) => return Ok(*other),
+        }
+        let sum = Interval {
             months: self
                 .months
                 .checked_add(other.months)
@@ -100,15 +150,20 @@ impl Interval {
                 .micros
                 .checked_add(other.micros)
                 .ok_or_else(out_of_range)?,
-        })
+        };
+        sum.finite()
     }
 
     pub fn checked_neg(&self) -> Result<Interval> {
-        Ok(Interval {
+        if !self.is_finite() {
+            return Ok(Interval::infinity(!self.is_positive()));
+        }
+        let negated = Interval {
             months: self.months.checked_neg().ok_or_else(out_of_range)?,
             days: self.days.checked_neg().ok_or_else(out_of_range)?,
             micros: self.micros.checked_neg().ok_or_else(out_of_range)?,
-        })
+        };
+        negated.finite()
     }
 
     pub fn checked_sub(&self, other: &Interval) -> Result<Interval> {
@@ -117,6 +172,9 @@ impl Interval {
 
     /// Multiplies each part; fractions of months go to days, of days to time.
     pub fn checked_mul(&self, factor: f64) -> Result<Interval> {
+        if !self.is_finite() || factor.is_infinite() {
+            return infinity_of(self.as_float() * factor);
+        }
         self.scaled(|part| part * factor)
     }
 
@@ -124,8 +182,19 @@ impl Interval {
         if divisor == 0.0 {
             return Err(Error::new(SqlState::DIVISION_BY_ZERO, "division by zero"));
         }
+        if !self.is_finite() {
+            return infinity_of(self.as_float() / divisor);
+        }
         // Parts are divided, not multiplied by a reciprocal: 1/3 is not exact.
         self.scaled(|part| part / divisor)
+    }
+
+    fn as_float(&self) -> f64 {
+        let micros = self.comparable_micros() as f64;
+        match self.is_finite() {
+            true => micros,
+            false => f64::INFINITY.copysign(micros),
+        }
     }
 
     fn scaled(&self, scale: impl Fn(f64) -> f64) -> Result<Interval> {
@@ -157,6 +226,9 @@ impl Interval {
 
     /// Moves whole 24-hour spans of time into days.
     pub fn justify_hours(&self) -> Result<Interval> {
+        if !self.is_finite() {
+            return Ok(*self);
+        }
         let shift = (self.micros / MICROS_PER_DAY) as i32;
         let mut micros = self.micros % MICROS_PER_DAY;
         let mut days = self.days.checked_add(shift).ok_or_else(out_of_range)?;
@@ -172,6 +244,9 @@ impl Interval {
 
     /// Moves whole 30-day spans of days into months.
     pub fn justify_days(&self) -> Result<Interval> {
+        if !self.is_finite() {
+            return Ok(*self);
+        }
         let month = DAYS_PER_MONTH as i32;
         let mut months = self
             .months
@@ -195,6 +270,10 @@ impl Interval {
 
     /// Appends the text of `intervalstyle = postgres`.
     pub fn write_to(&self, out: &mut Vec<u8>) {
+        if !self.is_finite() {
+            let sign = if self.is_positive() { "" } else { "-" };
+            return out.extend(sign.bytes().chain("infinity".bytes()));
+        }
         let start = out.len();
         let mut after_negative = false;
         let mut part = |value: i32, unit: &str, out: &mut Vec<u8>| {

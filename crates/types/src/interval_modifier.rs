@@ -89,7 +89,7 @@ impl IntervalModifier {
 
     /// Cuts off what is finer than the last field, and rounds to the digits.
     pub fn fit(self, mut interval: Interval) -> Interval {
-        if let Some(digits) = self.digits() {
+        if let Some(digits) = self.digits().filter(|_| interval.is_finite()) {
             interval.micros = round(interval.micros, digits);
         }
         self.fields()

@@ -98,7 +98,7 @@ impl Sum {
 pub fn parse_interval(text: &str) -> Result<Interval> {
     let lower = text.trim_matches(is_sql_space).to_ascii_lowercase();
     if lower.strip_prefix(['+', '-']).unwrap_or(&lower) == "infinity" {
-        return Err(Error::unsupported("an infinite interval"));
+        return Ok(Interval::infinity(!lower.starts_with('-')));
     }
     let parsed = if lower.starts_with('p') {
         scan_iso(&lower)
@@ -122,7 +122,7 @@ pub fn parse_interval(text: &str) -> Result<Interval> {
 pub fn parse_interval_in(text: &str, first: &str, last: &str) -> Result<Interval> {
     let (first, last) = (first.to_ascii_lowercase(), last.to_ascii_lowercase());
     let words: Vec<&str> = text.split(is_sql_space).filter(|w| !w.is_empty()).collect();
-    let bare = |word: &&str| word.parse::<f64>().is_ok();
+    let bare = |word: &&str| word.parse().is_ok_and(f64::is_finite);
     let colons = text.matches(':').count();
     let spelled = match words.as_slice() {
         [one] if bare(one) => format!("{one} {last}"),
@@ -141,6 +141,7 @@ pub fn parse_interval_in(text: &str, first: &str, last: &str) -> Result<Interval
 pub fn cut_after(whole: Interval, last: &str) -> Interval {
     let cut = |size: i64| whole.micros / size * size;
     match last {
+        _ if !whole.is_finite() => whole,
         "year" => Interval::new(whole.months / 12 * 12, 0, 0),
         "month" => Interval::new(whole.months, 0, 0),
         "day" => Interval::new(whole.months, whole.days, 0),

@@ -69,6 +69,7 @@ fn interval() -> BoxedStrategy<Interval> {
     prop_oneof![
         (any::<i32>(), any::<i32>(), any::<i64>()),
         (-3i32..3, -90i32..90, -200_000_000_000i64..200_000_000_000),
+        (any::<bool>().prop_map(Interval::infinity)).prop_map(|it| (it.months, it.days, it.micros)),
     ]
     .prop_map(|(m, d, u)| Interval::new(m, d, u))
     .boxed()

@@ -314,8 +314,15 @@ pub fn decimal128_mantissa(value: &Numeric, precision: u8, scale: i8) -> Result<
         })
 }
 
-/// An interval in Arrow's form.
+/// An interval in Arrow's form. The infinities are its extremes too, which are no whole microseconds.
 pub fn arrow_interval(value: &Interval) -> Result<IntervalMonthDayNano> {
+    if !value.is_finite() {
+        return Ok(IntervalMonthDayNano::new(
+            value.months,
+            value.days,
+            value.micros,
+        ));
+    }
     let nanos = value
         .micros
         .checked_mul(NANOS_PER_MICRO)

@@ -48,11 +48,11 @@ pub fn datum_at(array: &dyn Array, row: usize, sql_type: &SqlType) -> Result<Dat
         }
         SqlType::Interval(_) => {
             let v = cast_ref::<IntervalMonthDayNanoArray>(array, sql_type)?.value(row);
-            Datum::Interval(Interval::new(
-                v.months,
-                v.days,
-                v.nanoseconds / NANOS_PER_MICRO,
-            ))
+            let extreme = Interval::new(v.months, v.days, v.nanoseconds);
+            Datum::Interval(match extreme.is_finite() {
+                true => Interval::new(v.months, v.days, v.nanoseconds / NANOS_PER_MICRO),
+                false => extreme,
+            })
         }
         SqlType::Uuid => {
             let raw = cast_ref::<FixedSizeBinaryArray>(array, sql_type)?.value(row);

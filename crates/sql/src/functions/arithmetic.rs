@@ -310,7 +310,7 @@ fn moved(context: &StatementContext, when: &Datum, by: &Interval) -> Result<Datu
             timestamptz_plus_interval(*micros, by, &context.settings.time_zone.zone)
                 .map(Datum::TimestampTz)
         }
-        Datum::Time(micros) => Ok(Datum::Time(time_plus_interval(*micros, by))),
+        Datum::Time(micros) => time_plus_interval(*micros, by).map(Datum::Time),
         _ => Err(wrong_arguments("interval arithmetic")),
     }
 }

@@ -312,7 +312,9 @@ const FINITE: &[(&str, super::Evaluate)] = &[
     ("isfinite(timestamptz) bool", |_, args| {
         Ok(Datum::Bool(timestamp_is_finite(timestamptz(args, 0)?)))
     }),
-    ("isfinite(interval) bool", |_, _| Ok(Datum::Bool(true))),
+    ("isfinite(interval) bool", |_, args| {
+        Ok(Datum::Bool(interval(args, 0)?.is_finite()))
+    }),
 ];
 
 // ---- age --------------------------------------------------------------------------------------

@@ -26,8 +26,10 @@ pub(super) fn register(registry: &mut Registry) {
     });
     d.strict("to_char(interval, text) text", |_, args| {
         let template = text(args, 1)?;
-        let shown = to_char::interval_to_char(&interval(args, 0)?, template)?;
-        optional((!template.is_empty()).then_some(shown))
+        let value = interval(args, 0)?;
+        let is_shown = value.is_finite() && !template.is_empty();
+        let shown = is_shown.then(|| to_char::interval_to_char(&value, template));
+        optional(shown.transpose()?)
     });
     for signature in [
         "to_char(int4, text) text",

@@ -80,6 +80,10 @@ impl Series {
             Step::Integer(step) => step.signum(),
             Step::Numeric(step) if !step.is_finite() || !finite(from) || !finite(to) => 0,
             Step::Numeric(step) => i64::from(step.signum()),
+            Step::Time(step) | Step::ZonedTime(step, _) if !step.is_finite() => {
+                let message = "step size cannot be infinite";
+                return Err(Error::new(SqlState::INVALID_PARAMETER_VALUE, message));
+            }
             Step::Time(step) | Step::ZonedTime(step, _) => step.comparable_micros().signum() as i64,
         };
         if sign == 0 {

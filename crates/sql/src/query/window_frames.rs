@@ -140,9 +140,14 @@ impl Binder<'_> {
             None if is_immutable => self.computed(&typed.expr)?,
             None => return Err(unsupported()),
         };
+        let infinite = || {
+            let key = key.bare_name();
+            Error::unsupported(format!("an infinite frame offset over type {key}"))
+                .hint("Write UNBOUNDED PRECEDING or UNBOUNDED FOLLOWING.")
+        };
         let value = match (value, &key) {
             // A time of day knows no days or months.
-            (Some(Datum::Interval(it)), SqlType::Time(_)) => {
+            (Some(Datum::Interval(it)), SqlType::Time(_)) if it.is_finite() => {
                 Some(Datum::Interval(Interval::new(0, 0, it.micros)))
             }
             (value, _) => value,
@@ -153,16 +158,14 @@ impl Binder<'_> {
                 "frame offset must not be null",
             )),
             (Some(Datum::Interval(it)), _) if it.comparable_micros() < 0 => Err(negative()),
+            (Some(Datum::Interval(it)), _) if !it.is_finite() => Err(infinite()),
             (Some(Datum::Interval(it)), _) => Ok(Distance::Interval(it)),
             (None, SqlType::Interval(_)) => Ok(Distance::Interval(Interval::new(0, 1, 0))),
             (_, other) if !other.is_numeric() => Err(unsupported()),
             (Some(number), ty) => match number.to_text(ty, &Default::default()) {
                 text if text.starts_with('-') || text == "NaN" => Err(negative()),
                 // DataFusion's decimals have no such value.
-                text if text == "Infinity" && matches!(key, SqlType::Numeric(_)) => Err(
-                    Error::unsupported("an infinite frame offset over type numeric")
-                        .hint("Write UNBOUNDED PRECEDING or UNBOUNDED FOLLOWING."),
-                ),
+                text if text == "Infinity" && matches!(key, SqlType::Numeric(_)) => Err(infinite()),
                 // DataFusion tells windows apart by their text, and then takes equal frames for one.
                 text if text.contains('.') && !text.contains('e') => {
                     let short = text.trim_end_matches('0').trim_end_matches('.');

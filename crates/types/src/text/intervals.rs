@@ -47,6 +47,7 @@ impl Fields {
 
 pub(super) fn write_interval(value: &Interval, style: IntervalStyle, out: &mut Vec<u8>) {
     match style {
+        _ if !value.is_finite() => value.write_to(out),
         IntervalStyle::Postgres => value.write_to(out),
         IntervalStyle::PostgresVerbose => verbose(value, out),
         IntervalStyle::SqlStandard => sql_standard(value, out),

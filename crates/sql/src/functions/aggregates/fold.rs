@@ -10,7 +10,7 @@ use types::{Datum, Error, Interval, Numeric, Result};
 #[derive(Debug)]
 pub(super) enum Fold {
     Numeric(NumericSum),
-    Interval { sum: Interval, count: u64 },
+    Interval(IntervalSum),
     Extreme(Extreme),
     Spread(Spread),
     Floats(Floats),
@@ -29,10 +29,7 @@ impl Fold {
         };
         match kind {
             FoldKind::NumericSum => Fold::Numeric(NumericSum::default()),
-            FoldKind::IntervalSum => Fold::Interval {
-                sum: Interval::new(0, 0, 0),
-                count: 0,
-            },
+            FoldKind::IntervalSum => Fold::Interval(IntervalSum::default()),
             FoldKind::Least => extreme(Ordering::Less),
             FoldKind::Greatest => extreme(Ordering::Greater),
             FoldKind::Spread { root, sample } => Fold::Spread(Spread {
@@ -51,11 +48,7 @@ impl Fold {
     pub fn add(&mut self, value: Datum) -> Result<()> {
         match self {
             Fold::Numeric(sum) => sum.add(&number(&value)?),
-            Fold::Interval { sum, count } => {
-                *sum = sum.checked_add(&length(&value)?)?;
-                *count += 1;
-                Ok(())
-            }
+            Fold::Interval(sum) => sum.add(&length(&value)?),
             Fold::Extreme(extreme) => {
                 extreme.add(value);
                 Ok(())
@@ -70,11 +63,7 @@ impl Fold {
     pub fn remove(&mut self, value: &Datum) -> Result<()> {
         match self {
             Fold::Numeric(sum) => sum.remove(&number(value)?),
-            Fold::Interval { sum, count } => {
-                *sum = sum.checked_sub(&length(value)?)?;
-                *count = count.saturating_sub(1);
-                Ok(())
-            }
+            Fold::Interval(sum) => sum.remove(&length(value)?),
             Fold::Extreme(extreme) => {
                 extreme.remove_oldest();
                 Ok(())
@@ -133,8 +122,8 @@ impl Fold {
         Ok(match self {
             Fold::Numeric(sum) if sum.count == 0 => Datum::Null,
             Fold::Numeric(sum) => Datum::Numeric(sum.total()?),
-            Fold::Interval { count: 0, .. } => Datum::Null,
-            Fold::Interval { sum, .. } => Datum::Interval(*sum),
+            Fold::Interval(sum) if sum.count == 0 => Datum::Null,
+            Fold::Interval(sum) => Datum::Interval(sum.total()?),
             Fold::Extreme(extreme) => extreme.finish(),
             Fold::Spread(spread) => spread.finish()?,
             Fold::Floats(floats) => floats.finish()?,
@@ -189,6 +178,49 @@ fn length(value: &Datum) -> Result<Interval> {
     match value {
         Datum::Interval(v) => Ok(*v),
         _ => Err(Error::internal("a sum of intervals over something else")),
+    }
+}
+
+/// Infinities are counted apart, as no subtraction takes one out again.
+#[derive(Debug, Default)]
+pub(super) struct IntervalSum {
+    count: u64,
+    finite: Interval,
+    /// The negative ones, and the positive ones.
+    infinities: [u64; 2],
+}
+
+impl IntervalSum {
+    fn add(&mut self, value: &Interval) -> Result<()> {
+        match value.is_finite() {
+            true => self.finite = self.finite.checked_add(value)?,
+            false => self.infinities[usize::from(value.is_positive())] += 1,
+        }
+        self.count += 1;
+        Ok(())
+    }
+
+    fn remove(&mut self, value: &Interval) -> Result<()> {
+        match value.is_finite() {
+            true => self.finite = self.finite.checked_sub(value)?,
+            false => {
+                let count = &mut self.infinities[usize::from(value.is_positive())];
+                *count = count.saturating_sub(1);
+            }
+        }
+        self.count = self.count.saturating_sub(1);
+        Ok(())
+    }
+
+    /// 22008 if it has both infinities.
+    fn total(&self) -> Result<Interval> {
+        let mut total = self.finite;
+        for is_positive in [false, true] {
+            if self.infinities[usize::from(is_positive)] > 0 {
+                total = total.checked_add(&Interval::infinity(is_positive))?;
+            }
+        }
+        Ok(total)
     }
 }
 

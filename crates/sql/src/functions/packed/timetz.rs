@@ -20,11 +20,11 @@ pub(super) fn register(d: &mut Definitions<'_>) {
     );
     d.strict(
         "op +(timetz, interval) timetz",
-        typed!(|a: TimeTz, by: Interval| later(a, by.micros % MICROS_PER_DAY)),
+        typed!(|a: TimeTz, by: Interval| later(a, by.around_the_clock()?)),
     );
     d.strict(
         "op +(interval, timetz) timetz",
-        typed!(|by: Interval, a: TimeTz| later(a, by.micros % MICROS_PER_DAY)),
+        typed!(|by: Interval, a: TimeTz| later(a, by.around_the_clock()?)),
     );
     d.strict("op +(date, timetz) timestamptz", |_, args| {
         on_day(date(args, 0)?, &TimeTz::unpack(&args[1])?)
@@ -34,7 +34,7 @@ pub(super) fn register(d: &mut Definitions<'_>) {
     });
     d.strict(
         "op -(timetz, interval) timetz",
-        typed!(|a: TimeTz, by: Interval| later(a, -(by.micros % MICROS_PER_DAY))),
+        typed!(|a: TimeTz, by: Interval| later(a, -by.around_the_clock()?)),
     );
     d.strict(
         "timezone(interval, timetz) timetz",
