@@ -482,3 +482,20 @@ async fn binary_data_that_would_be_misread_is_refused() {
     }
     world.end().await;
 }
+
+#[tokio::test]
+async fn a_star_forces_all_columns_to_be_null_or_not() {
+    let (world, mut one, _other) = empty_table("int").await;
+    one.ok("CREATE TABLE o (a text, b text)").await;
+    for (options, nulls) in [
+        ("FORMAT csv", "t|f"),
+        ("FORMAT csv, FORCE_NULL *", "t|t"),
+        ("FORMAT csv, FORCE_NOT_NULL *", "f|f"),
+        ("FORMAT csv, FORCE_NOT_NULL *, FORCE_NULL (b)", "f|t"),
+    ] {
+        assert_eq!(copied(&mut one, options, ",\"\"\n").await, ["COPY 1"]);
+        let taken = one.ok("DELETE FROM o RETURNING a IS NULL, b IS NULL").await;
+        assert_eq!(taken, [nulls], "{options}");
+    }
+    world.end().await;
+}

@@ -64,6 +64,24 @@ pub enum CopyVerbosity {
     Verbose,
 }
 
+/// The columns of FORCE_QUOTE, FORCE_NULL or FORCE_NOT_NULL.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ForcedColumns {
+    /// `*`.
+    pub all: bool,
+    pub named: Vec<String>,
+}
+
+impl ForcedColumns {
+    pub fn contains(&self, column: &str) -> bool {
+        self.all || self.named.iter().any(|it| it == column)
+    }
+
+    fn is_given(&self) -> bool {
+        self.all || !self.named.is_empty()
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CopyOptions {
     pub kind: CopyKind,
@@ -72,10 +90,9 @@ pub struct CopyOptions {
     pub header: CopyHeader,
     pub quote: u8,
     pub escape: u8,
-    pub force_quote: Vec<String>,
-    pub force_quote_all: bool,
-    pub force_not_null: Vec<String>,
-    pub force_null: Vec<String>,
+    pub force_quote: ForcedColumns,
+    pub force_not_null: ForcedColumns,
+    pub force_null: ForcedColumns,
     /// Of the data; `None`: the client's.
     pub encoding: Option<&'static Encoding>,
     /// A field that is written so stands for its column's default.
@@ -191,10 +208,9 @@ impl Parser<'_> {
             "header" => given.header = self.header()?,
             "quote" => given.quote = Some(self.string()?),
             "escape" => given.escape = Some(self.string()?),
-            "force_quote" if self.eat(Symbol::Star) => given.force_quote_all = true,
-            "force_quote" => given.force_quote = self.copied_columns()?,
-            "force_not_null" => given.force_not_null = self.copied_columns()?,
-            "force_null" => given.force_null = self.copied_columns()?,
+            "force_quote" => given.force_quote = self.forced(Self::copied_columns)?,
+            "force_not_null" => given.force_not_null = self.forced(Self::copied_columns)?,
+            "force_null" => given.force_null = self.forced(Self::copied_columns)?,
             "encoding" => given.encoding = Some(self.encoding()?),
             "default" => given.default = Some(self.word_or_string()?),
             "on_error" => {
@@ -242,15 +258,11 @@ impl Parser<'_> {
             self.eat(K::As);
             given.escape = Some(self.string()?);
         } else if self.eat_all(&[K::Force, K::Quote]) {
-            if self.eat(Symbol::Star) {
-                given.force_quote_all = true;
-            } else {
-                given.force_quote = self.list(Self::folded_name)?;
-            }
+            given.force_quote = self.forced(|it| it.list(Self::folded_name))?;
         } else if self.eat_all(&[K::Force, K::Not, K::Null]) {
-            given.force_not_null = self.list(Self::folded_name)?;
+            given.force_not_null = self.forced(|it| it.list(Self::folded_name))?;
         } else if self.eat_all(&[K::Force, K::Null]) {
-            given.force_null = self.list(Self::folded_name)?;
+            given.force_null = self.forced(|it| it.list(Self::folded_name))?;
         } else if self.eat(K::Encoding) {
             given.encoding = Some(self.encoding()?);
         } else {
@@ -265,6 +277,15 @@ impl Parser<'_> {
         found
             .map(|it| it.1)
             .ok_or_else(|| invalid(format!("COPY {option} \"{word}\" not recognized")))
+    }
+
+    fn forced(
+        &mut self,
+        names: impl FnOnce(&mut Self) -> Result<Vec<String>>,
+    ) -> Result<ForcedColumns> {
+        let all = self.eat(Symbol::Star);
+        let named = if all { Vec::new() } else { names(self)? };
+        Ok(ForcedColumns { all, named })
     }
 
     fn copied_columns(&mut self) -> Result<Vec<String>> {
@@ -313,10 +334,9 @@ struct Given {
     header: CopyHeader,
     quote: Option<String>,
     escape: Option<String>,
-    force_quote: Vec<String>,
-    force_quote_all: bool,
-    force_not_null: Vec<String>,
-    force_null: Vec<String>,
+    force_quote: ForcedColumns,
+    force_not_null: ForcedColumns,
+    force_null: ForcedColumns,
     encoding: Option<&'static Encoding>,
     default: Option<String>,
     ignores_errors: Option<bool>,
@@ -364,12 +384,9 @@ impl Given {
             ));
         }
         let forced = [
-            (
-                "FORCE_QUOTE",
-                self.force_quote_all || !self.force_quote.is_empty(),
-            ),
-            ("FORCE_NOT_NULL", !self.force_not_null.is_empty()),
-            ("FORCE_NULL", !self.force_null.is_empty()),
+            ("FORCE_QUOTE", self.force_quote.is_given()),
+            ("FORCE_NOT_NULL", self.force_not_null.is_given()),
+            ("FORCE_NULL", self.force_null.is_given()),
         ];
         if let Some((option, _)) = forced.iter().find(|(_, is_given)| *is_given && !csv) {
             let message = format!("COPY {option} requires CSV mode");
@@ -412,7 +429,6 @@ impl Given {
             quote,
             escape,
             force_quote: self.force_quote,
-            force_quote_all: self.force_quote_all,
             force_not_null: self.force_not_null,
             force_null: self.force_null,
             encoding: self.encoding,

@@ -51,6 +51,7 @@ pub use change::{
 };
 pub use copy::{
     CopyDirection, CopyHeader, CopyKind, CopyOptions, CopySource, CopyStatement, CopyVerbosity,
+    ForcedColumns,
 };
 pub use cursor::{CursorOptions, FetchCount, FetchStatement};
 pub use definition::access;

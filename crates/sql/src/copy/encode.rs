@@ -18,8 +18,7 @@ pub struct Encoder {
 
 impl Encoder {
     pub fn new(options: CopyOptions, columns: Arc<[ResultColumn]>) -> Self {
-        let forced =
-            |it: &ResultColumn| options.force_quote_all || options.force_quote.contains(&it.name);
+        let forced = |it: &ResultColumn| options.force_quote.contains(&it.name);
         let force_quote = columns.iter().map(forced).collect();
         Encoder {
             options,

@@ -47,7 +47,7 @@ impl Session {
         let mut copied = 0;
         let set = match &copy.source {
             CopySource::Query(query) => {
-                let prepared = self.plan_copied_query(query, &copy.options.force_quote)?;
+                let prepared = self.plan_copied_query(query, &copy.options.force_quote.named)?;
                 self.run_copied_query(prepared).await?
             }
             CopySource::Table {
@@ -74,7 +74,7 @@ impl Session {
                 let only = if table.is_inherited() { "ONLY " } else { "" };
                 let query =
                     syntax::query(&format!("SELECT {} FROM {only}{from}", names.join(", ")))?;
-                let prepared = self.plan_copied_query(&query, &copy.options.force_quote)?;
+                let prepared = self.plan_copied_query(&query, &copy.options.force_quote.named)?;
                 copied = table.oid;
                 self.table_rows(prepared, table.oid).await?
             }

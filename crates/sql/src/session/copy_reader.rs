@@ -10,7 +10,7 @@ use crate::context::StatementContext;
 use crate::copy::decode::{Decoder, Fields};
 use bytes::Bytes;
 use std::sync::Arc;
-use syntax::{CopyHeader, CopyKind, CopyOptions};
+use syntax::{CopyHeader, CopyKind, CopyOptions, ForcedColumns};
 use types::env::{BoxFuture, computed};
 use types::text::FormatContext;
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
@@ -73,9 +73,9 @@ impl RowReader {
         incoming: Option<Incoming>,
         format: Arc<FormatContext>,
     ) -> Result<Box<RowReader>> {
-        let forced = |option: &str, names: &[String]| -> Result<Vec<bool>> {
-            let mut forced = vec![false; columns.len()];
-            for name in names {
+        let forced = |option: &str, given: &ForcedColumns| -> Result<Vec<bool>> {
+            let mut forced = vec![given.all; columns.len()];
+            for name in &given.named {
                 let place = super::copy::named_column(table, name)?;
                 let Some(at) = columns.iter().position(|it| *it == place) else {
                     let message = format!("{option} column \"{name}\" not referenced by COPY");
