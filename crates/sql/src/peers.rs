@@ -41,6 +41,9 @@ const DRAW: u8 = NOTIFIED + 5;
 /// A call: rows for the sample of a table are wanted (`statistics::picking`).
 pub(crate) const PICK_ROWS: u8 = NOTIFIED + 6;
 
+/// A message: a table has new statistics. Its data id follows, in four bytes.
+const ANALYSED: u8 = NOTIFIED + 7;
+
 /// A message: sagas are due in a partition that the receiver runs ([`crate::sagas`]).
 pub(crate) const SAGAS_DUE: u8 = NOTIFIED + 8;
 
@@ -261,6 +264,9 @@ impl Instance {
             Some((&NOTIFIED, _)) => self.hub.wake(),
             Some((&CANCEL_SLICE, id)) => self.slices.cancel(id),
             Some((&OLDEST_SNAPSHOT, body)) => self.hear_of_snapshot(body),
+            Some((&ANALYSED, &[a, b, c, d])) => {
+                self.hear_of_analysis(u32::from_be_bytes([a, b, c, d]));
+            }
             Some((&RUNNING_IDS, body)) => self.transaction_ids.hear(body),
             Some((&SAGAS_DUE, body)) => self.hear_of_due(body),
             _ => {}
@@ -276,11 +282,20 @@ impl Instance {
 
     /// Tells the other nodes that notifications were committed.
     pub(crate) fn wake_listeners(&self) {
+        self.tell_others(Bytes::from_static(&[NOTIFIED]));
+    }
+
+    /// Tells the other nodes that statistics were stored.
+    pub(crate) fn tell_of_analysis(&self, data_id: u32) {
+        self.tell_others([&[ANALYSED], &data_id.to_be_bytes()[..]].concat().into());
+    }
+
+    fn tell_others(&self, message: Bytes) {
         let Some(peers) = self.peers.get() else {
             return;
         };
         for node in peers.other_nodes() {
-            peers.send(node, Bytes::from_static(&[NOTIFIED]));
+            peers.send(node, message.clone());
         }
     }
 }

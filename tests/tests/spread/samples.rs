@@ -1,6 +1,7 @@
 //! ANALYZE has the nodes that hold a table pick its sample.
 
 use super::{Fate, World};
+use crate::gateways::Client;
 
 const ROWS: usize = 60_000;
 
@@ -47,5 +48,26 @@ async fn the_sample_is_the_same_wherever_the_shards_lie_and_whichever_node_fails
     let changed = statistics(&mut world).await;
     assert!(changed[0].ends_with("|59996"), "{changed:?}");
     world.client.ok("ROLLBACK").await;
+    world.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_nodes_show_an_analysis_and_plan_by_it() {
+    let mut world = World::new().await;
+    let table = "CREATE TABLE t (id int PRIMARY KEY, kind int);
+        INSERT INTO t SELECT g, 1 FROM generate_series(1, 3000) g";
+    world.load(table).await;
+    let mut other = (Client::new(&world.nodes[1], "phantom").await).expect("a session");
+    let counted = "SELECT reltuples FROM pg_class WHERE relname = 't'";
+    let planned = "EXPLAIN SELECT id FROM t WHERE kind = 1";
+    assert_eq!(other.ok(counted).await, ["3000"]);
+    let plan = other.ok(planned).await;
+    assert!(plan[0].contains("rows=3000 "), "{plan:?}");
+
+    let more = "INSERT INTO t SELECT g, 1 FROM generate_series(3001, 5000) g";
+    world.load(more).await;
+    assert_eq!(other.ok(counted).await, ["5000"]);
+    let plan = other.ok(planned).await;
+    assert!(plan[0].contains("rows=5000 "), "{plan:?}");
     world.end().await;
 }

@@ -2,7 +2,7 @@
 //!
 //! `ANALYZE` has the lease holders read a table (`picking`), keeps a random `sample`, and writes what that shows into the system shard (`store`). A node does the
 //! same by itself once its sessions have changed a tenth of a table, and when a query needs a table that has no statistics.
-//! Nodes read stored statistics again after [`RELOAD_MICROS`].
+//! It tells the other nodes, which then read them again. One that has missed the message does so after [`RELOAD_MICROS`].
 //!
 //! A table that fits into one page is simply read when a plan is made. Of a larger one without statistics, that page stands
 //! in until they are there. Its rows are counted if they are the transaction's own, and few.
@@ -90,6 +90,8 @@ struct Entry {
     /// They are of an ANALYZE in the transaction that makes the table, and so not stored before that commits.
     is_unstored: bool,
     read_micros: i64,
+    /// Another node has stored newer ones since.
+    is_replaced: bool,
     /// Rows that this node has changed since the last analysis, and how many of them before `read_micros`.
     changes: u64,
     changes_seen: u64,
@@ -176,13 +178,15 @@ impl Statistics {
                 (entry.known, entry.types) = (None, Vec::new());
             }
             let age = now - entry.read_micros;
+            let is_replaced = std::mem::take(&mut entry.is_replaced);
             entry.known.as_ref().is_none_or(|known| {
                 let beats_guess =
                     !known.is_exact && (entry.changes as f64) < UNSTORED_CHANGES * known.rows;
                 if entry.is_unstored && beats_guess && is_uncommitted(table, ctx) {
                     return false;
                 }
-                age > RELOAD_MICROS
+                is_replaced
+                    || age > RELOAD_MICROS
                     || entry.is_stale_after(entry.changes - entry.changes_seen)
                     || is_doubted && (known.is_exact || age > DOUBT_MICROS)
             })
@@ -341,8 +345,19 @@ impl Instance {
         let at_micros = self.env.clock.wall_micros();
         store::write(&self.coordinator, table, known, *row_bytes, at_micros).await?;
         self.runtime.columns().catalogs.forget_row_counts();
+        self.tell_of_analysis(table.data_id);
         self.retrain(&committed, known).await?;
         Ok(true)
+    }
+
+    /// Another node has stored statistics of the table with this data id.
+    pub(crate) fn hear_of_analysis(&self, data_id: u32) {
+        let statistics = &self.runtime.statistics;
+        if let Some(entry) = statistics.tables.read().get(&data_id) {
+            entry.lock().is_replaced = true;
+            statistics.version.fetch_add(1, Relaxed);
+        }
+        self.runtime.columns().catalogs.forget_row_counts();
     }
 
     /// Begins an analysis in the background, unless one is about to.
