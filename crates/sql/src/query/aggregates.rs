@@ -251,6 +251,11 @@ impl Binder<'_> {
                 "count(*) must be used to call a parameterless aggregate function",
             ));
         }
+        if let ("count", [row], Form::Plain) = (call.name.as_str(), &mut arguments[..], form)
+            && let Some(whole) = self.as_whole_row(&row.expr).filter(|_| !call.distinct)
+        {
+            *row = Typed::new(whole.counted(), SqlType::Bool);
+        }
         let types: Vec<SqlType> = arguments.iter().map(|a| a.ty.clone()).collect();
         if matches!(call.name.as_str(), "min" | "max") {
             types

@@ -145,6 +145,7 @@ mod routine_conditions;
 mod routine_overloads;
 pub(crate) mod routine_permission;
 pub(crate) mod routine_reads;
+mod row_nulls;
 pub(crate) mod row_order;
 pub(crate) mod running_aggregates;
 pub mod runtime;

@@ -36,6 +36,12 @@ impl Binder<'_> {
                 format!("could not determine data type of parameter ${number}"),
             ));
         }
+        // Elsewhere the row may be a key of GROUP BY, and its columns not.
+        if matches!(site.clause, "WHERE" | "JOIN conditions")
+            && let Some(row) = self.as_whole_row(&value.expr)
+        {
+            return Ok(Typed::new(row.null_test(negated), SqlType::Bool));
+        }
         if value.ty.is_record() {
             let test = if negated {
                 "record is not null"

@@ -386,7 +386,14 @@ impl Binder<'_> {
             };
             let value = Typed::new(self.coerce_exactly(value, &common)?, common);
             let list_type = SqlType::Array(Box::new(value.ty.clone()));
-            let list = self.coerce(list, &list_type, false)?;
+            // Its elements are texts as they are. In a join, the cast would copy the array for each pair of rows.
+            let has_texts = value.ty == SqlType::Text
+                && matches!(list.ty.without_array(), SqlType::Varchar(_))
+                && matches!(list.expr, Expr::Column(_));
+            let list = match has_texts {
+                true => list,
+                false => self.coerce(list, &list_type, false)?,
+            };
             return self.array_comparison(value, operator, list, all);
         }
         self.operator_on_elements(op, value, list, element, all)
