@@ -13,11 +13,14 @@ use crate::table_codec::{Access, Places, TableCodec};
 use crate::waiting::settled;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 use txn::kv::Key;
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
 
 /// Rows whose parents are looked up together: their calls to another node share its round trip.
-const PARENTS_AT_ONCE: usize = 64;
+const PARENTS_AT_ONCE: usize = 256;
+/// About what a lookup at another node costs more than one here.
+const REMOTE_LOOKUP: Duration = Duration::from_micros(20);
 
 /// What all rows of a table must meet.
 pub(super) enum Rule {
@@ -47,8 +50,7 @@ impl Rule {
     pub fn spans(&self, table: &Table) -> Box<[txn::Span]> {
         let mut data_ids = vec![table.data_id];
         if let Rule::ForeignKey(reference) = self {
-            data_ids.extend(reference.lookups.iter().map(|it| it.codec.table().data_id));
-            data_ids.extend(reference.searches.iter().map(|it| it.codec.table().data_id));
+            data_ids.extend(reference.data_ids());
         }
         crate::table_codec::spans_of_tables(data_ids)
     }
@@ -116,6 +118,9 @@ impl Rule {
         let (check, condition) = match self {
             Rule::Check(check, condition) => (check, condition),
             Rule::ForeignKey(reference) => {
+                let parents = crate::table_codec::spans_of_tables(reference.data_ids().collect());
+                let saving = REMOTE_LOOKUP * rows.len() as u32;
+                view.shards.catch_up(&parents, view.at, saving).await;
                 for rows in rows.chunks(PARENTS_AT_ONCE) {
                     reference.check(d, table, view, rows).await?;
                 }
@@ -142,6 +147,13 @@ impl Rule {
 }
 
 impl Reference {
+    /// Of the tables that hold the parents.
+    fn data_ids(&self) -> impl Iterator<Item = u32> {
+        let looked_up = self.lookups.iter().map(|it| &it.codec);
+        let searched = self.searches.iter().map(|it| &*it.codec);
+        looked_up.chain(searched).map(|it| it.table().data_id)
+    }
+
     /// The error names the first row without a parent.
     async fn check(
         &self,
