@@ -20,10 +20,12 @@ pub(super) async fn rename_constraint(
     new: String,
 ) -> Result<()> {
     let mut changed = (**table).clone();
-    if changed.has_constraint(&new) {
+    let of_column = not_null::named(table, old);
+    // As in PostgreSQL, a missing one is told of first: scripts that may run twice catch that.
+    if table.has_constraint(&new) && (table.has_constraint(old) || of_column.is_some()) {
         return Err(duplicate(table, &new));
     }
-    if let Some(position) = not_null::named(table, old) {
+    if let Some(position) = of_column {
         return not_null::rename(d, table, position, &new).await;
     }
     if let Some(key) = &table.primary_key

@@ -130,6 +130,8 @@ pub(super) async fn alter(
             new.checks.push(check.clone());
         }
         DomainChange::RenameConstraint { old, new } => {
+            // A missing one is told of before a name that is taken.
+            draft.check(old)?;
             draft.check(old)?.name = draft.free_name(ident(new))?
         }
         DomainChange::DropConstraint { name, if_exists } => {

@@ -88,8 +88,14 @@ pub(super) async fn rename_view_column(
     d.renames = true;
     let mut view = (*d.lock_view(view).await?).clone();
     d.must_own(view.owner, "view", &view.name)?;
-    let position = |wanted: &str| view.columns.iter().position(|(name, _)| name == wanted);
-    if position(new).is_some() {
+    let place_of = |wanted: &str| view.columns.iter().position(|(name, _)| name == wanted);
+    let position = place_of(old).ok_or_else(|| {
+        Error::new(
+            SqlState::UNDEFINED_COLUMN,
+            format!("column \"{old}\" does not exist"),
+        )
+    })?;
+    if place_of(new).is_some() {
         return Err(Error::new(
             SqlState::DUPLICATE_COLUMN,
             format!(
@@ -98,12 +104,6 @@ pub(super) async fn rename_view_column(
             ),
         ));
     }
-    let position = position(old).ok_or_else(|| {
-        Error::new(
-            SqlState::UNDEFINED_COLUMN,
-            format!("column \"{old}\" does not exist"),
-        )
-    })?;
     let table = view.as_target();
     rename_output(&mut view, position, new)?;
     view_text::rename_column(d, &table, position, new, |d| d.put(Descriptor::View(view))).await

@@ -28,7 +28,13 @@ pub(super) async fn create_view(
 ) -> Result<&'static str> {
     let (schema, name) = object_name(d, &create.name)?;
     let (mut query, depends_on) = bind_relations(d, &*create.query)?;
-    let found = d.analyser.query(d.catalog, &query)?;
+    let found = match d.analyser.query(d.catalog, &query) {
+        Err(error) if error.state == SqlState::FEATURE_NOT_SUPPORTED => {
+            super::routine::kept_calls::write_out_calls(d, &mut query)?;
+            d.analyser.query(d.catalog, &query)?
+        }
+        found => found?,
+    };
     let (used_columns, opened) = d.analyser.columns_of_query(d.catalog, &query)?;
     if !opened.calls.is_empty() {
         visited(d, &mut query, &opened, false)?;

@@ -34,19 +34,21 @@ pub fn default_of(ctx: &StatementContext, parameter: &Parameter) -> Option<Strin
     let text = parameter.default.as_ref()?;
     let is_untyped = matches!(syntax::expression(text), Ok(sqlparser::ast::Expr::Value(_)))
         && (text == "NULL" || text.ends_with('\''));
-    Some(
-        match is_untyped && !crate::catalog::routines::pseudo::is_polymorphic(parameter.type_oid) {
-            true => format!(
-                "{text}::{}",
-                ctx.catalog.name_in_signature(
-                    super::relations::database(ctx),
-                    &ctx.settings.search_path,
-                    parameter.type_oid
-                )
-            ),
-            false => with_types(ctx, &expression_text::shown(text, None)),
-        },
-    )
+    let oid = parameter.type_oid;
+    if !is_untyped || crate::catalog::routines::pseudo::is_polymorphic(oid) {
+        return Some(with_types(ctx, &expression_text::shown(text, None)));
+    }
+    let database = super::relations::database(ctx);
+    let name = (ctx.catalog).name_in_signature(database, &ctx.settings.search_path, oid);
+    // In a cast, unlike in a signature, these two keywords mean a length of one.
+    let name = match name.as_str() {
+        "character" => "bpchar",
+        "character[]" => "bpchar[]",
+        "bit" => "\"bit\"",
+        "bit[]" => "\"bit\"[]",
+        other => other,
+    };
+    Some(format!("{text}::{name}"))
 }
 
 pub fn arguments(ctx: &StatementContext, routine: &Routine, with_defaults: bool) -> String {

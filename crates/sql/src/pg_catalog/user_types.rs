@@ -5,7 +5,7 @@ use super::listing::Listing;
 use super::relations::{PG_CLASS, PG_TYPE};
 use super::relations::{database, schema_oid};
 use super::value::{bool, character, int4, oid, text};
-use crate::catalog::descriptor::NamedType;
+use crate::catalog::descriptor::{Column, NamedType};
 use crate::catalog::row_types::{DERIVED_ID_STEP, relation_of_rows, row_type_oid};
 use crate::context::StatementContext;
 use std::sync::OnceLock;
@@ -177,7 +177,7 @@ fn type_row(
     row
 }
 
-/// Rows of `pg_depend` from types and tables to the types that they are made of, by which pg_dump orders them.
+/// Rows of `pg_depend` from types, tables and views to the types that they are made of, by which pg_dump orders them.
 pub(super) fn dependencies(ctx: &Listing<'_>, out: &mut RowBuilder) -> Result<()> {
     let mut add = |class, object, on, kind| {
         out.push(&[
@@ -207,33 +207,39 @@ pub(super) fn dependencies(ctx: &Listing<'_>, out: &mut RowBuilder) -> Result<()
             }
         }
     }
+    let mut add_column = |relation, position: usize, column: &Column| {
+        let listed = ctx.catalog.listed_type(&ctx.settings, column.type_oid());
+        if listed.is_some() {
+            out.push(&[
+                ("classid", oid(PG_CLASS)),
+                ("objid", oid(relation)),
+                ("objsubid", int4(position + 1)),
+                ("refclassid", oid(PG_TYPE)),
+                ("refobjid", oid(column.type_oid())),
+                ("deptype", character('n')),
+            ])?;
+        }
+        match relation_of_rows(&column.sql_type).filter(|held| *held != relation) {
+            Some(held) => super::belonging::needs(out, (PG_CLASS, relation), (PG_CLASS, held)),
+            None => Ok(()),
+        }
+    };
     for table in ctx.tables() {
         for (position, column) in table.live_columns() {
-            if ctx
-                .catalog
-                .listed_type(&ctx.settings, column.type_oid())
-                .is_some()
-            {
-                out.push(&[
-                    ("classid", oid(PG_CLASS)),
-                    ("objid", oid(table.oid)),
-                    ("objsubid", int4(position + 1)),
-                    ("refclassid", oid(PG_TYPE)),
-                    ("refobjid", oid(column.type_oid())),
-                    ("deptype", character('n')),
-                ])?;
-            }
+            add_column(table.oid, position, column)?;
         }
     }
-    let columns = ctx.tables().into_iter().flat_map(|table| {
-        let columns = table.live_columns();
-        columns.filter_map(|(_, it)| Some((PG_CLASS, table.oid, relation_of_rows(&it.sql_type)?)))
-    });
+    // A dump may make a view first without its query, of its columns' types alone.
+    for view in ctx.plain_views() {
+        for position in 0..view.columns.len() {
+            add_column(view.oid, position, &view.column(position))?;
+        }
+    }
     let parts = ctx.named_types().flat_map(|named| {
         let parts = named.parts();
         parts.filter_map(|it| Some((PG_TYPE, named.oid, relation_of_rows(&it.sql_type)?)))
     });
-    for (class, object, held) in columns.chain(parts) {
+    for (class, object, held) in parts {
         super::belonging::needs(out, (class, object), (PG_CLASS, held))?;
     }
     Ok(())

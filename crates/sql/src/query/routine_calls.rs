@@ -218,7 +218,7 @@ impl Binder<'_> {
         name: &ast::Ident,
         site: &Site<'_>,
     ) -> Result<Option<Typed>> {
-        let name = quote_ident(&fold(name));
+        let (number, name) = (name.span.start.line, quote_ident(&fold(name)));
         let Ok(ast::Expr::Function(call)) = syntax::expression(&format!("{name}({row})")) else {
             return Ok(None);
         };
@@ -228,6 +228,12 @@ impl Binder<'_> {
         }
         // Its text would not follow the function when that is renamed.
         let around = &self.planner.surrounding;
+        if let Some(calls) = around.calls.filter(|_| value.is_some())
+            && let Some(found) = &mut calls.lock().computed_columns
+        {
+            found.push(number);
+            return Ok(value);
+        }
         match value.is_some() && (around.is_definition || around.is_unchecked) {
             true => Err(
                 Error::unsupported("a function in the place of a column in a definition")

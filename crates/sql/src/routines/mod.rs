@@ -92,6 +92,8 @@ pub struct PlannedCalls {
     pub operators: Vec<(WrittenOperator, Option<ObjectId>)>,
     /// One of those is called that the text does not name.
     pub implies_operator: bool,
+    /// The numbers of the names that stand for a call, as `t.f` for `f(t)`. `None`: a definition may have none.
+    pub computed_columns: Option<Vec<u64>>,
     /// The casts of users that the text converts by.
     pub casts: std::collections::BTreeSet<ObjectId>,
 }

@@ -11,7 +11,7 @@ use crate::query::Planner;
 use crate::routines::PlannedCalls;
 use datafusion::common::DFSchema;
 use parking_lot::Mutex;
-use sqlparser::ast::VisitMut;
+use sqlparser::ast::{self, VisitMut};
 use std::collections::BTreeSet;
 use types::{Error, Result};
 
@@ -82,6 +82,32 @@ pub(in crate::ddl) fn bound_over(
         drop(planner.scalar(expr, &schema, None, &mut Vec::new()))
     })?;
     calls.must_be_bound().map(|()| text)
+}
+
+/// Writes `f(t.*)` for each `t.f` of a query that is no column, as PostgreSQL shows it. Only a call can be given an object id.
+pub(in crate::ddl) fn write_out_calls(d: &DdlContext<'_>, query: &mut ast::Query) -> Result<()> {
+    let calls = Mutex::new(PlannedCalls {
+        computed_columns: Some(Vec::new()),
+        ..PlannedCalls::default()
+    });
+    let mut planner = d.analyser.planner_for(d.catalog)?;
+    planner.surrounding.calls = Some(&calls);
+    let mut numbered = query.clone();
+    super::call_binding::number_columns(&mut numbered);
+    planner.query(&numbered, &[])?;
+    let found = calls.into_inner().computed_columns.unwrap_or_default();
+    let _ = syntax::walk::expressions_mut(&mut numbered, |part| {
+        if let ast::Expr::CompoundIdentifier(names) = part
+            && let [row, name] = &names[..]
+            && found.contains(&name.span.start.line)
+            && let Ok(call) = syntax::expression(&format!("{name}({row}.*)"))
+        {
+            *part = call;
+        }
+        std::ops::ControlFlow::<()>::Continue(())
+    });
+    *query = *syntax::query(&numbered.to_string())?;
+    Ok(())
 }
 
 /// The texts of the database's definitions that convert by a user's cast, which they do not name. None for another kind of object.
