@@ -97,20 +97,24 @@ async fn live(mut client: Client, mut dice: Dice) -> u64 {
             let level = ["READ COMMITTED", "REPEATABLE READ"][dice.below(2) as usize];
             client.ok(&format!("BEGIN ISOLATION LEVEL {level}")).await;
             for _ in 0..1 + dice.below(4) {
-                done += u64::from(step(&mut client, &mut dice).await);
+                done += u64::from(step(&mut client, &mut dice, true).await);
             }
             let end = ["COMMIT", "ROLLBACK"][dice.below(2) as usize];
             expected(end, client.run(end).await);
         } else {
-            done += u64::from(step(&mut client, &mut dice).await);
+            done += u64::from(step(&mut client, &mut dice, false).await);
         }
     }
     done
 }
 
-async fn step(client: &mut Client, dice: &mut Dice) -> bool {
+async fn step(client: &mut Client, dice: &mut Dice, is_in_block: bool) -> bool {
     let sql = dice.statement();
-    let result = expected(&sql, client.run(&sql).await);
+    let result = match client.run(&sql).await {
+        // A block that has written cannot wait for the job that builds this index (`docs/limits.md`).
+        Err(error) if is_in_block && error.message.contains("is being built by another") => None,
+        result => expected(&sql, result),
+    };
     if let Some(rows) = &result
         && sql.starts_with("SELECT")
     {
