@@ -6,6 +6,7 @@
 use crate::catalog::descriptor::{Descriptor, Index, ObjectId, Table};
 use crate::ddl::DdlContext;
 use crate::ddl::constraints::columns_used;
+use crate::ddl::names::{ident, quote_ident};
 use crate::dml::triggers::PreparedTrigger;
 use crate::query::Planner;
 use crate::routines::PlannedCalls;
@@ -100,6 +101,8 @@ pub(in crate::ddl) fn write_out_calls(d: &DdlContext<'_>, query: &mut ast::Query
         if let ast::Expr::CompoundIdentifier(names) = part
             && let [row, name] = &names[..]
             && found.contains(&name.span.start.line)
+            // A keyword needs no quotes behind a dot.
+            && let name = quote_ident(&ident(name))
             && let Ok(call) = syntax::expression(&format!("{name}({row}.*)"))
         {
             *part = call;
