@@ -132,6 +132,7 @@ pub mod planner;
 mod pool;
 pub(crate) mod predicates;
 mod presence;
+mod projections;
 pub mod provider;
 pub(crate) mod quantified;
 pub(crate) mod records;

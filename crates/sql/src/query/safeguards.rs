@@ -14,7 +14,7 @@
 //! - below a window with a constant among its keys. It would not sort by that, and fail once a later rule has lost the constant;
 //! - below a window that collects values or cannot give any back, which it would compute backwards to spare a sort.
 //!
-//! Besides, the branches of a CASE stay in the condition of their join ([`KeepBranches`]).
+//! Besides, the branches of a CASE stay in the condition of their join ([`KeepBranches`]), and select lists above their conditions ([`super::projections`]).
 
 use super::one_input::{OneInput, Passing};
 use crate::walk::Walk;
@@ -107,10 +107,10 @@ impl PhysicalOptimizerRule for KeepBranches {
                     .exists(|term| Ok(is_divisible_case(term, it)))
             })
         })?;
-        match has_guard {
+        super::projections::push_down(plan, |plan| match has_guard {
             true => plan.transform_down(remove_unnecessary_projections).data(),
             false => ProjectionPushdown::new().optimize(plan, options),
-        }
+        })
     }
 
     fn name(&self) -> &str {
