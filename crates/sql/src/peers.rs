@@ -290,7 +290,7 @@ impl Instance {
         self.tell_others([&[ANALYSED], &data_id.to_be_bytes()[..]].concat().into());
     }
 
-    fn tell_others(&self, message: Bytes) {
+    pub(crate) fn tell_others(&self, message: Bytes) {
         let Some(peers) = self.peers.get() else {
             return;
         };

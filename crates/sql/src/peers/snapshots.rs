@@ -73,9 +73,7 @@ impl Instance {
         };
         let (own, oldest) = (peers.own_node().0.to_be_bytes(), oldest.0.to_be_bytes());
         let message = Bytes::from([&[OLDEST_SNAPSHOT], &own[..], &oldest[..]].concat());
-        for node in peers.other_nodes() {
-            peers.send(node, message.clone());
-        }
+        self.tell_others(message);
     }
 }
 

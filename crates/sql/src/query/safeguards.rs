@@ -14,7 +14,7 @@
 //! - below a window with a constant among its keys. It would not sort by that, and fail once a later rule has lost the constant;
 //! - below a window that collects values or cannot give any back, which it would compute backwards to spare a sort.
 //!
-//! Besides, the branches of a CASE stay in the condition of their join ([`KeepBranches`]), and select lists above their conditions ([`super::projections`]).
+//! Besides, the branches of a CASE stay in the condition of their join ([`GuardedProjections`]), and select lists above their conditions ([`super::projections`]).
 
 use super::one_input::{OneInput, Passing};
 use crate::walk::Walk;
@@ -62,9 +62,9 @@ impl Safeguards {
         rules.retain(|rule| wrong.iter().all(|it| it.name() != rule.name()));
         for rule in rules
             .iter_mut()
-            .filter(|it| it.name() == KeepBranches.name())
+            .filter(|it| it.name() == GuardedProjections.name())
         {
-            *rule = Arc::new(KeepBranches);
+            *rule = Arc::new(GuardedProjections);
         }
         let next = EnsureRequirements::new();
         let place = rules.iter().position(|rule| rule.name() == next.name());
@@ -94,11 +94,11 @@ impl PhysicalOptimizerRule for Safeguards {
 }
 
 /// In the place of DataFusion's rule that computes parts of a join's condition for all rows of one side, also those that a CASE
-/// guards. Changes through a `security_barrier` view rely on such a guard.
+/// guards. Changes through a `security_barrier` view rely on such a guard. Select lists stay above their conditions, too.
 #[derive(Debug)]
-struct KeepBranches;
+struct GuardedProjections;
 
-impl PhysicalOptimizerRule for KeepBranches {
+impl PhysicalOptimizerRule for GuardedProjections {
     fn optimize(&self, plan: Step, options: &ConfigOptions) -> Result<Step> {
         let has_guard = plan.exists(|step| {
             let filter = step.downcast_ref().and_then(NestedLoopJoinExec::filter);

@@ -36,13 +36,9 @@ impl Instance {
         self.every(ROUND, "running ids", |instance, _: &mut ()| {
             Box::pin(async move {
                 let running = instance.transaction_ids.running.lock().clone();
-                let Some(peers) = instance.peers.get().filter(|_| !running.is_empty()) else {
-                    return;
-                };
-                let body = running.into_iter().flat_map(u64::to_be_bytes);
-                let message = Bytes::from_iter([RUNNING_IDS].into_iter().chain(body));
-                for node in peers.other_nodes() {
-                    peers.send(node, message.clone());
+                if !running.is_empty() {
+                    let body = running.into_iter().flat_map(u64::to_be_bytes);
+                    instance.tell_others(Bytes::from_iter([RUNNING_IDS].into_iter().chain(body)));
                 }
             })
         });
