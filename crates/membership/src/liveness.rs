@@ -270,6 +270,12 @@ impl Liveness {
         self.due.values().copied().chain(withdrawal).min()
     }
 
+    /// For how many milliseconds all support that this store has asked for has been over, if it had any. To be asked before a tick.
+    pub fn lapsed_millis(&self, now: Timestamp) -> Option<u64> {
+        let late = now.millis().checked_sub(self.state.requested.millis());
+        late.filter(|_| !self.received.is_empty())
+    }
+
     /// Takes what other stores said. Together they cost one record. `now` is not before they arrived.
     pub fn step(&mut self, now: Timestamp, messages: impl IntoIterator<Item = Message>) -> Effects {
         let mut effects = Effects::default();

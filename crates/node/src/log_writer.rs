@@ -416,6 +416,12 @@ impl LogWriter {
         }
         let mut effects = self.liveness.step(now, messages);
         if due {
+            if let Some(lapsed_millis) = self.liveness.lapsed_millis(now) {
+                tracing::warn!(
+                    lapsed_millis,
+                    "this node stood still and its leases have lapsed; it may lack processor time, or its disk is slow"
+                );
+            }
             let is_spread = self.registry.is_spread();
             let more = if is_spread { SPREAD_SUPPORT_MILLIS } else { 0 };
             self.liveness.ask_ahead(self.options.support_millis + more);

@@ -261,6 +261,8 @@ fn support_lasts_while_heartbeats_pass_and_ends_soon_after_a_cut() {
 fn stores_that_have_stalled_together_keep_their_support() {
     let mut pair = Pair::new();
     pair.run_until(3000);
+    assert_eq!(pair.lives[&A].lapsed_millis(at(3200)), None);
+    assert_eq!(pair.lives[&A].lapsed_millis(at(4000)), Some(700));
     pair.millis = 4000;
     pair.run_until(5000);
     assert_eq!(pair.lives[&A].epoch().0, 1);
