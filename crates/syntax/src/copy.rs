@@ -175,6 +175,7 @@ impl Parser<'_> {
             let message = "COPY DEFAULT cannot be used with COPY TO";
             return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
+        given.check_forced(direction)?;
         let condition = match self.eat(K::Where) {
             true => Some(Box::new(self.expression()?)),
             false => None,
@@ -366,6 +367,28 @@ impl Given {
         }
     }
 
+    /// Each of the three options is for CSV, and for one direction.
+    fn check_forced(&self, direction: CopyDirection) -> Result<()> {
+        let forced = [
+            ("FORCE_QUOTE", &self.force_quote, CopyDirection::Out),
+            ("FORCE_NOT_NULL", &self.force_not_null, CopyDirection::In),
+            ("FORCE_NULL", &self.force_null, CopyDirection::In),
+        ];
+        for (option, _, own) in forced.iter().filter(|it| it.1.is_given()) {
+            let unsupported = |message| Error::new(SqlState::FEATURE_NOT_SUPPORTED, message);
+            let misplaced = |word| format!("COPY {option} cannot be used with COPY {word}");
+            return Err(match direction {
+                _ if self.kind != Some(CopyKind::Csv) => {
+                    unsupported(format!("COPY {option} requires CSV mode"))
+                }
+                _ if direction == *own => continue,
+                CopyDirection::In => unsupported(misplaced("FROM")),
+                CopyDirection::Out => invalid(misplaced("TO")),
+            });
+        }
+        Ok(())
+    }
+
     fn finish(self) -> Result<CopyOptions> {
         let kind = self.kind.unwrap_or(CopyKind::Text);
         let csv = kind == CopyKind::Csv;
@@ -382,15 +405,6 @@ impl Given {
             return Err(Error::unsupported(
                 "COPY quote or escape outside of CSV mode",
             ));
-        }
-        let forced = [
-            ("FORCE_QUOTE", self.force_quote.is_given()),
-            ("FORCE_NOT_NULL", self.force_not_null.is_given()),
-            ("FORCE_NULL", self.force_null.is_given()),
-        ];
-        if let Some((option, _)) = forced.iter().find(|(_, is_given)| *is_given && !csv) {
-            let message = format!("COPY {option} requires CSV mode");
-            return Err(Error::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         let default_delimiter = if csv { "," } else { "\t" };
         let delimiter = one_byte(
