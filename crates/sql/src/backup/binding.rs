@@ -283,8 +283,7 @@ impl Binding {
             let absent = || refused(SqlState::UNDEFINED_OBJECT, "does not exist");
             let found = *known.get(name).ok_or_else(absent)?;
             let types = there.named_type(*old).zip(here.named_type(found));
-            let rows =
-                |catalog: &Catalog, oid| Some(SqlType::Composite(catalog.table(oid)?.row_type()));
+            let rows = |catalog: &Catalog, oid| catalog.row_type(oid).map(SqlType::Composite);
             let has_other_rows = there.may_be_column_type(*old)
                 && !rows(here, found)
                     .zip(rows(there, *old))

@@ -6,7 +6,7 @@
 
 use super::Catalog;
 use super::descriptor::{Check, Column, NamedType, ObjectId};
-use super::row_types::DERIVED_ID_STEP;
+use super::row_types::{DERIVED_ID_STEP, relation_of_rows};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use types::SqlType;
@@ -102,12 +102,8 @@ impl Catalog {
 
     /// Whether a column holds values of a type, also within arrays, records and domains.
     pub fn holds_type(&self, column: &Column, oid: ObjectId) -> bool {
-        if let Some(table) =
-            super::row_types::relation_of_rows(&column.sql_type).and_then(|it| self.table(it))
-        {
-            return table
-                .live_columns()
-                .any(|(_, field)| field.sql_type.contains(oid));
+        if let Some(rows) = relation_of_rows(&column.sql_type).and_then(|it| self.row_type(it)) {
+            return rows.field_types().any(|field| field.contains(oid));
         }
         let declared = self.type_descriptor(&column.sql_type, column.domain);
         declared.is_some_and(|own| {

@@ -179,7 +179,14 @@ impl Catalog {
                 // The types of views that have each other's rows would grow with each change.
                 let own = row_type_oid(view.oid);
                 let is_circular = view.columns.iter().any(|(_, it)| it.contains(own));
-                if self.is_view_column_type(view.oid) && !is_circular {
+                if is_circular {
+                    return;
+                }
+                if self.may_be_column_type(view.oid) {
+                    let row = SqlType::Composite(view.row_type());
+                    self.renew_in_types(own, &row);
+                    self.renew_in_relations(&row);
+                } else if self.is_view_column_type(view.oid) {
                     self.renew_in_views(&SqlType::Composite(view.row_type()));
                 }
             }

@@ -118,16 +118,25 @@ impl Relation {
 }
 
 impl Catalog {
+    /// That of a table or view.
+    pub fn row_type(&self, relation: ObjectId) -> Option<CompositeType> {
+        let of_table = self.table(relation).map(|it| it.row_type());
+        of_table.or_else(|| Some(self.view(relation)?.row_type()))
+    }
+
     /// `false`: no column of a table, and no other type, has this relation's row type.
     pub fn may_be_column_type(&self, relation: ObjectId) -> bool {
         note(|| Read::Object(relation));
         self.column_types.contains(&relation)
     }
 
-    /// The columns that have a table's row type, or a type with it within, each as its table and its position.
-    pub fn columns_of_rows(&self, table: &Table) -> impl Iterator<Item = (&Arc<Table>, usize)> {
-        let oid = table.oid;
-        self.tables(table.database).flat_map(move |holder| {
+    /// The columns that have a relation's row type, or a type with it within, each as its table and its position.
+    pub fn columns_of_rows(
+        &self,
+        database: ObjectId,
+        oid: ObjectId,
+    ) -> impl Iterator<Item = (&Arc<Table>, usize)> {
+        self.tables(database).flat_map(move |holder| {
             let own = holder
                 .live_columns()
                 .filter(move |(_, it)| it.sql_type.contains(row_type_oid(oid)));

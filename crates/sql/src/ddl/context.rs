@@ -145,6 +145,9 @@ impl DdlContext<'_> {
             super::sharding::check(table)?;
             self.put_rule(table)?;
         }
+        if let Descriptor::View(view) = &descriptor {
+            super::row_type_columns::check_view(self.catalog, view)?;
+        }
         let descriptor = self.with_access(descriptor)?;
         self.put_unchecked(descriptor)
     }
