@@ -5,6 +5,8 @@ use super::coerce::CastContext;
 use super::literals::{string_value, text_literal, unknown_text};
 use super::names::fold;
 use super::scope::{Scope, Typed};
+use crate::catalog::polymorphic::Polymorphic;
+use crate::catalog::routines::pseudo;
 use datafusion::logical_expr::expr::Exists;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
 use datafusion::scalar::ScalarValue;
@@ -233,8 +235,8 @@ impl Binder<'_> {
                 format: None,
                 ..
             } => {
-                if is_any_array(data_type) {
-                    return as_any_array(self.expr(expr, site)?);
+                if let Some(oid) = polymorphic_type(data_type) {
+                    return as_polymorphic(self.expr(expr, site)?, oid, data_type);
                 }
                 let ty = self.planner.sql_type(data_type)?;
                 self.expect_domain(expr, &ty, data_type, site)?;
@@ -604,22 +606,22 @@ pub(crate) fn balanced(mut operands: Vec<Expr>, operator: Operator) -> Expr {
     )
 }
 
-fn is_any_array(data_type: &ast::DataType) -> bool {
+/// The object id of `anyelement` or one of its kin.
+fn polymorphic_type(data_type: &ast::DataType) -> Option<u32> {
     let ast::DataType::Custom(name, _) = data_type else {
-        return false;
+        return None;
     };
-    matches!(
-        super::names::object_name(name).join(".").as_str(),
-        "anyarray" | "pg_catalog.anyarray"
-    )
+    let name = super::names::object_name(name).join(".");
+    let name = name.strip_prefix("pg_catalog.").unwrap_or(&name);
+    crate::pg_catalog::type_names::type_oid(name).filter(|oid| pseudo::is_polymorphic(*oid))
 }
 
-/// A cast to `anyarray` leaves an array as it is.
-fn as_any_array(value: Typed) -> Result<Typed> {
-    if value.ty.is_array() {
+/// A cast to such a type leaves a value that fits it as it is.
+fn as_polymorphic(value: Typed, oid: u32, to: &ast::DataType) -> Result<Typed> {
+    if Polymorphic::of([(oid, value.ty.clone())]).is_some() {
         return Ok(value);
     }
-    let message = format!("cannot cast type {} to anyarray", value.ty.bare_name());
+    let message = format!("cannot cast type {} to {to}", value.ty.bare_name());
     Err(Error::new(SqlState::CANNOT_COERCE, message))
 }
 
