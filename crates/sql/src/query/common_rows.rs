@@ -12,12 +12,14 @@
 use super::async_methods::scan_by;
 use super::binder::{Bound, OutputColumn};
 use super::errors::{external, from_datafusion};
+use super::facts::expected_rows;
 use super::in_order::is_volatile;
 use super::kernels::as_type;
 use super::memory::KeptRows;
 use super::nested::{any_step, free_references, settle};
 use super::output_columns::unqualified;
 use super::runtime::bind_parameters;
+use super::scan::guessed_statistics;
 use super::statement::Statement;
 use super::with::depends_on_order;
 use super::working_table::WorkingTable;
@@ -27,7 +29,7 @@ use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::common::{Column, DataFusionError, Result as DfResult, TableReference};
+use datafusion::common::{Column, DataFusionError, Result as DfResult, Statistics, TableReference};
 use datafusion::datasource::DefaultTableSource;
 use datafusion::datasource::{provider_as_source, source_as_provider};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
@@ -306,6 +308,7 @@ impl QueryRows {
         let plan = super::measured::with_probes(plan, Statement::of(state.config_options())?)?;
         let shared = Begun::InBatches(Arc::new(Shared {
             name: self.name.clone(),
+            expected_rows: expected_rows(&plan),
             plan,
             task,
             schema: self.schema.clone(),
@@ -367,6 +370,8 @@ impl TableProvider for QueryRows {
 pub(crate) struct Shared {
     name: String,
     plan: Arc<dyn ExecutionPlan>,
+    /// By which joins choose their sides.
+    expected_rows: Option<usize>,
     /// In place of that of its first reader.
     task: Option<Arc<TaskContext>>,
     schema: SchemaRef,
@@ -565,6 +570,13 @@ impl ExecutionPlan for ReadExec {
         _f: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> DfResult<TreeNodeRecursion>,
     ) -> DfResult<TreeNodeRecursion> {
         Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn partition_statistics(&self, _partition: Option<usize>) -> DfResult<Arc<Statistics>> {
+        Ok(Arc::new(match self.shared.expected_rows {
+            Some(rows) => guessed_statistics(&self.schema, rows),
+            None => Statistics::new_unknown(&self.schema),
+        }))
     }
 
     fn execute(

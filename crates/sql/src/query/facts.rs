@@ -20,7 +20,8 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::common::{ColumnStatistics, Result, ScalarValue};
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::join_selection::JoinSelection;
-use datafusion::physical_plan::ExecutionPlan;
+use datafusion::physical_plan::joins::CrossJoinExec;
+use datafusion::physical_plan::{ExecutionPlan, StatisticsArgs, StatisticsContext};
 use std::sync::Arc;
 
 /// DataFusion's rule that chooses joins, with the facts that scans have. Large joins are then chosen by [`super::join_costs`].
@@ -47,7 +48,7 @@ impl PhysicalOptimizerRule for JoinsByFacts {
         }
         let chooser = Chooser::new(&plan, config)?;
         let chosen = self.0.optimize(telling(plan, true)?, config)?;
-        let chosen = telling(chosen, false)?;
+        let chosen = telling(single_rows_first(chosen)?, false)?;
         match chooser {
             Some(chooser) => chooser.choose(chosen),
             None => Ok(chosen),
@@ -61,6 +62,25 @@ impl PhysicalOptimizerRule for JoinsByFacts {
     fn schema_check(&self) -> bool {
         self.0.schema_check()
     }
+}
+
+/// DataFusion's guess, if it has one.
+pub(super) fn expected_rows(plan: &Arc<dyn ExecutionPlan>) -> Option<usize> {
+    let statistics = StatisticsContext::new().compute(&**plan, &StatisticsArgs::new());
+    statistics.ok()?.num_rows.get_value().copied()
+}
+
+/// A cross join keeps its left side in memory, and gives a batch for each row of it. DataFusion swaps sides only if it knows both.
+fn single_rows_first(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
+    let swapped = plan.transform_up(|node| match node.downcast_ref::<CrossJoinExec>() {
+        Some(join)
+            if expected_rows(join.right()) == Some(1) && expected_rows(join.left()).is_none() =>
+        {
+            join.swap_inputs().map(Transformed::yes)
+        }
+        _ => Ok(Transformed::no(node)),
+    });
+    swapped.map(|done| done.data)
 }
 
 fn telling(plan: Arc<dyn ExecutionPlan>, tells: bool) -> Result<Arc<dyn ExecutionPlan>> {

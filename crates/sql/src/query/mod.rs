@@ -104,6 +104,7 @@ pub(crate) mod literals;
 mod local_frames;
 mod locking;
 pub(crate) mod locking_calls;
+mod long_cases;
 pub(crate) mod made_ranges;
 pub(crate) mod maybe_null;
 pub(crate) mod measured;

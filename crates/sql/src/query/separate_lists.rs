@@ -41,6 +41,7 @@ impl OptimizerRule for SeparateLists {
         config: &dyn OptimizerConfig,
     ) -> Result<Transformed<LogicalPlan>> {
         let plan = super::short_circuit::with_own_guards(plan)?.data;
+        let plan = super::long_cases::kept_whole(plan)?;
         let is_filter = matches!(plan, LogicalPlan::Filter(_) | LogicalPlan::TableScan(_));
         let (names, mut aliases) = (NamePreserver::new(&plan), 0);
         let mut separate = |expr: Expr| {

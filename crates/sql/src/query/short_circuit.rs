@@ -74,7 +74,7 @@ fn has_values(step: &LogicalPlan) -> bool {
 }
 
 /// The values keep their names.
-fn change_values(
+pub(super) fn change_values(
     step: LogicalPlan,
     is_needed: impl Fn(&Expr) -> bool,
     change: impl Fn(Expr) -> Result<Expr>,
