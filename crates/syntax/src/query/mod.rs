@@ -50,6 +50,55 @@ pub(crate) fn query_of(body: SetExpr) -> Box<Query> {
     })
 }
 
+/// Clauses behind a query in parentheses are its own: `(SELECT a FROM t LIMIT 1) ORDER BY b` sorts first, and by any column.
+/// Where both have the same clause, which PostgreSQL refuses, the outer one works on the rows of the inner query.
+fn take_off_parentheses(query: &mut Query) {
+    let has_clauses = clauses_of(query).contains(&true) || !query.locks.is_empty();
+    while has_clauses && let SetExpr::Query(inner) = &*query.body {
+        let mut both = clauses_of(inner).into_iter().zip(clauses_of(query));
+        if both.any(|(a, b)| a && b) || inner.with.is_some() && query.with.is_some() {
+            return;
+        }
+        let nothing = SetExpr::Values(Values {
+            explicit_row: false,
+            value_keyword: false,
+            rows: Vec::new(),
+        });
+        let SetExpr::Query(inner) = std::mem::replace(&mut *query.body, nothing) else {
+            unreachable!("it has just been seen");
+        };
+        query.body = inner.body;
+        query.with = query.with.take().or(inner.with);
+        query.order_by = query.order_by.take().or(inner.order_by);
+        let [(limit, offset), (inner_limit, inner_offset)] =
+            [query.limit_clause.take(), inner.limit_clause].map(|it| match it {
+                Some(LimitClause::LimitOffset { limit, offset, .. }) => (limit, offset),
+                _ => (None, None),
+            });
+        query.limit_clause = limit_clause(limit.or(inner_limit), offset.or(inner_offset));
+        query.fetch = query.fetch.take().or(inner.fetch);
+        query.locks.splice(..0, inner.locks);
+    }
+}
+
+/// Whether it has an order, a limit, an offset.
+fn clauses_of(query: &Query) -> [bool; 3] {
+    let (has_limit, has_offset) = match &query.limit_clause {
+        Some(LimitClause::LimitOffset { limit, offset, .. }) => (limit.is_some(), offset.is_some()),
+        _ => (false, false),
+    };
+    let is_limited = has_limit || query.fetch.is_some();
+    [query.order_by.is_some(), is_limited, has_offset]
+}
+
+fn limit_clause(limit: Option<Expr>, offset: Option<Offset>) -> Option<LimitClause> {
+    (limit.is_some() || offset.is_some()).then(|| LimitClause::LimitOffset {
+        limit,
+        offset,
+        limit_by: Vec::new(),
+    })
+}
+
 /// Words that go on with a query after one of its parts.
 const REST: &[K] = &[
     K::Union,
@@ -123,6 +172,7 @@ impl Parser<'_> {
             self.locks(&mut locks)?;
         }
         query.locks = locks;
+        take_off_parentheses(&mut query);
         namesakes::tell_apart(&mut query);
         Ok(query)
     }
@@ -265,13 +315,7 @@ impl Parser<'_> {
                 break;
             }
         }
-        if limit.is_some() || offset.is_some() {
-            query.limit_clause = Some(LimitClause::LimitOffset {
-                limit,
-                offset,
-                limit_by: Vec::new(),
-            });
-        }
+        query.limit_clause = limit_clause(limit, offset);
         Ok(())
     }
 
