@@ -270,6 +270,9 @@ fn encode_fixed(datum: &Datum, sql_type: &SqlType, out: &mut Vec<u8>) -> Result<
         (Datum::Enum(v), SqlType::Enum(_)) => {
             out.extend_from_slice(&v.position().to_le_bytes());
         }
+        (Datum::Numeric(v), SqlType::Numeric(Some((precision, scale)))) if v.is_infinite() => {
+            v.apply_typmod(*precision, *scale)?;
+        }
         (Datum::Numeric(v), SqlType::Numeric(Some((_, scale)))) => {
             let mantissa = v.to_i128_at_scale(*scale as u16);
             let exact = |m: i128| Numeric::from_i128(m, *scale as u16) == *v;

@@ -558,8 +558,8 @@ fn into_ordered(plan: LogicalPlan) -> (LogicalPlan, Vec<Sort>) {
     (sort.input.as_ref().clone(), sort.expr.clone())
 }
 
-/// Digits of the largest year.
-const EXTRACTED_DIGITS: i32 = 7;
+/// Those of an `integer`: a comparison with one then needs no cast, which the year of an infinite date would fail.
+const EXTRACTED_DIGITS: i32 = 10;
 
 /// The bounds of a numeric function's result where they follow from its arguments.
 fn rounded_type(name: &str, types: &[SqlType], arguments: &[Typed]) -> SqlType {

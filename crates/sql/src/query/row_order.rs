@@ -3,7 +3,8 @@
 //! SQL promises none for `string_agg(t, ',') FROM (SELECT … ORDER BY …) s`, but PostgreSQL keeps it and programs rely
 //! on that. DataFusion forgets a sort that nothing asks for. So the rows are numbered where they are
 //! sorted, and aggregates whose result shows an order are told to go by that number. Such *places* may have gaps, so
-//! conditions go below the window that gives them, as they would go below the sort.
+//! conditions go below the window that gives them, as they would go below the sort. They pass a join from its left side, which PostgreSQL
+//! usually reads first, and from either side if the other has one row.
 
 use super::errors::from_datafusion;
 use crate::walk::Walk;
@@ -12,8 +13,9 @@ use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, Result as DfResult};
 use datafusion::functions_window::row_number::{row_number, row_number_udwf};
 use datafusion::logical_expr::{
-    Expr, ExprFunctionExt, Filter, Limit, LogicalPlan, LogicalPlanBuilder, Projection, Sort,
-    SubqueryAlias, WindowFunctionDefinition, WindowUDF, cast, lit,
+    Expr, ExprFunctionExt, Filter, Join, JoinType, Limit, LogicalPlan, LogicalPlanBuilder,
+    Projection, Sort, SubqueryAlias, WindowFunctionDefinition, WindowUDF, build_join_schema, cast,
+    lit,
 };
 use std::sync::Arc;
 use types::Result;
@@ -65,11 +67,26 @@ pub(super) fn counts_rows_as_they_come(window: &Expr) -> bool {
 
 /// The plan with a column called `name` that numbers its rows, and that column; `None` if it is not sorted.
 pub(super) fn numbered(plan: &LogicalPlan, name: &str) -> Result<Option<(LogicalPlan, Expr)>> {
-    let found = carried(plan, name).map_err(from_datafusion)?;
+    numbered_within(plan, name, Reach::BelowJoins)
+}
+
+/// Where a sort is looked for.
+#[derive(Clone, Copy, PartialEq)]
+enum Reach {
+    AboveJoins,
+    BelowJoins,
+}
+
+fn numbered_within(
+    plan: &LogicalPlan,
+    name: &str,
+    reach: Reach,
+) -> Result<Option<(LogicalPlan, Expr)>> {
+    let found = carried(plan, name, reach).map_err(from_datafusion)?;
     Ok(found.map(|(plan, number)| (plan, Expr::Column(number))))
 }
 
-/// The same, but `None` also below a limit, which asks for the sort itself and spares it most of its work.
+/// The same, but `None` also for a join, and below a limit, which asks for the sort itself and spares it most of its work.
 pub(super) fn numbered_unless_limited(
     plan: &LogicalPlan,
     name: &str,
@@ -83,7 +100,7 @@ pub(super) fn numbered_unless_limited(
     }
     match below {
         LogicalPlan::Limit(Limit { fetch: Some(_), .. }) => Ok(None),
-        _ => numbered(plan, name),
+        _ => numbered_within(plan, name, Reach::AboveJoins),
     }
 }
 
@@ -108,16 +125,21 @@ pub(super) fn kept_below_condition(plan: LogicalPlan, name: &str) -> Result<Logi
     }
 }
 
-fn carried(plan: &LogicalPlan, name: &str) -> DfResult<Option<(LogicalPlan, Column)>> {
+fn carried(
+    plan: &LogicalPlan,
+    name: &str,
+    reach: Reach,
+) -> DfResult<Option<(LogicalPlan, Column)>> {
     let below = match plan {
         LogicalPlan::Sort(sort) => return sorted(sort, name).map(Some),
+        LogicalPlan::Join(join) if reach == Reach::BelowJoins => return joined(join, name),
         // Numbers below the sort would have the calls made for all rows. The limit asks for the sort.
         LogicalPlan::Limit(Limit {
             fetch: Some(_),
             input,
             ..
         }) if super::in_order::is_needed(input) => {
-            let is_sorted = carried(input, name)?.is_some();
+            let is_sorted = carried(input, name, reach)?.is_some();
             let numbered = is_sorted.then(|| with_number(plan.clone(), row_number(), name));
             return Ok(numbered
                 .transpose()?
@@ -126,7 +148,7 @@ fn carried(plan: &LogicalPlan, name: &str) -> DfResult<Option<(LogicalPlan, Colu
         LogicalPlan::Projection(Projection { input, .. })
         | LogicalPlan::Filter(Filter { input, .. })
         | LogicalPlan::Limit(Limit { input, .. })
-        | LogicalPlan::SubqueryAlias(SubqueryAlias { input, .. }) => carried(input, name)?,
+        | LogicalPlan::SubqueryAlias(SubqueryAlias { input, .. }) => carried(input, name, reach)?,
         _ => None,
     };
     let Some((input, number)) = below else {
@@ -158,6 +180,28 @@ fn carried(plan: &LogicalPlan, name: &str) -> DfResult<Option<(LogicalPlan, Colu
         }
         _ => return Ok(None),
     }))
+}
+
+fn joined(join: &Join, name: &str) -> DfResult<Option<(LogicalPlan, Column)>> {
+    let side = match join.join_type {
+        JoinType::Inner if join.left.max_rows() == Some(1) => 1,
+        JoinType::Inner | JoinType::Left => 0,
+        _ => return Ok(None),
+    };
+    let mut sides = [Arc::clone(&join.left), Arc::clone(&join.right)];
+    let Some((input, number)) = carried(&sides[side], name, Reach::BelowJoins)? else {
+        return Ok(None);
+    };
+    sides[side] = Arc::new(input);
+    let [left, right] = sides;
+    let schema = build_join_schema(left.schema(), right.schema(), &join.join_type)?.into();
+    let join = Join {
+        left,
+        right,
+        schema,
+        ..join.clone()
+    };
+    Ok(Some((LogicalPlan::Join(join), number)))
 }
 
 fn with_number(plan: LogicalPlan, number: Expr, name: &str) -> DfResult<LogicalPlan> {

@@ -182,7 +182,7 @@ pub fn resolve(name: &str, arguments: &[SqlType], distinct: bool) -> Result<Opti
         ("percentile_disc" | "percentile_cont", [T::Array(_), ty]) => {
             let (kind, value) = match (name, ty) {
                 ("percentile_disc", ty) => (Kind::Discrete, plain(ty)),
-                (_, T::Interval(_)) => (Kind::Continuous, T::Interval(None)),
+                (_, T::Interval(_) | T::Time(_)) => (Kind::Continuous, T::Interval(None)),
                 _ => (Kind::Continuous, T::Float8),
             };
             let fractions = T::Array(Box::new(T::Float8));
@@ -190,7 +190,7 @@ pub fn resolve(name: &str, arguments: &[SqlType], distinct: bool) -> Result<Opti
             (kind, vec![fractions, value], returns)
         }
         ("percentile_disc", [_, ty]) => (Kind::Discrete, vec![T::Float8, plain(ty)], plain(ty)),
-        ("percentile_cont", [_, T::Interval(_)]) => (
+        ("percentile_cont", [_, T::Interval(_) | T::Time(_)]) => (
             Kind::Continuous,
             vec![T::Float8, T::Interval(None)],
             T::Interval(None),
