@@ -59,6 +59,11 @@ fn must_be_known(findings: &[(String, String)], known: &[(&str, &str)]) {
 /// Where the trees differ from those of `sqlparser`, and why.
 const DIFFERENT: &[(&str, &str)] = &[
     ("ESCAPE 'ab'::text", "it is a call, as in PostgreSQL"),
+    (
+        "(SELECT id FROM terms",
+        "clauses behind parentheses are the inner query's, as in PostgreSQL",
+    ),
+    ("(SELECT t.id FROM terms", "the same"),
     ("extract('epoch'", "a field in quotes is the same field"),
     (
         " => ",
