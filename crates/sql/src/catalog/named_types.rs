@@ -164,13 +164,7 @@ impl Catalog {
                 let columns = table.live_columns();
                 self.column_types
                     .extend(columns.filter_map(|(_, it)| relation_of_rows(&it.sql_type)));
-                if self.may_be_column_type(table.oid) {
-                    let row = SqlType::Composite(table.row_type());
-                    self.renew_in_types(row.oid(), &row);
-                    self.renew_in_relations(&row);
-                } else if self.is_view_column_type(table.oid) {
-                    self.renew_in_views(&SqlType::Composite(table.row_type()));
-                }
+                self.renew_row_type(table.oid, || SqlType::Composite(table.row_type()));
             }
             Descriptor::View(view) => {
                 for (_, sql_type) in &mut view.columns {
@@ -178,16 +172,8 @@ impl Catalog {
                 }
                 // The types of views that have each other's rows would grow with each change.
                 let own = row_type_oid(view.oid);
-                let is_circular = view.columns.iter().any(|(_, it)| it.contains(own));
-                if is_circular {
-                    return;
-                }
-                if self.may_be_column_type(view.oid) {
-                    let row = SqlType::Composite(view.row_type());
-                    self.renew_in_types(own, &row);
-                    self.renew_in_relations(&row);
-                } else if self.is_view_column_type(view.oid) {
-                    self.renew_in_views(&SqlType::Composite(view.row_type()));
+                if !view.columns.iter().any(|(_, it)| it.contains(own)) {
+                    self.renew_row_type(view.oid, || SqlType::Composite(view.row_type()));
                 }
             }
             Descriptor::Type(named) => {
@@ -204,6 +190,16 @@ impl Catalog {
                 }
             }
             _ => {}
+        }
+    }
+
+    fn renew_row_type(&mut self, relation: ObjectId, row_type: impl FnOnce() -> SqlType) {
+        if self.may_be_column_type(relation) {
+            let row = row_type();
+            self.renew_in_types(row.oid(), &row);
+            self.renew_in_relations(&row);
+        } else if self.is_view_column_type(relation) {
+            self.renew_in_views(&row_type());
         }
     }
 

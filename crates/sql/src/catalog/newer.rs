@@ -4,6 +4,7 @@ use super::descriptor::{Descriptor, Index, IndexKind};
 use super::polymorphic::{Shape, shape_of};
 use super::publications::Member;
 use super::routines::pseudo;
+use super::row_types::holds_rows;
 use types::SqlType;
 use types::packed::cube::CUBE;
 use types::packed::id_snapshot::{PG_SNAPSHOT, TXID_SNAPSHOT};
@@ -101,8 +102,8 @@ impl Descriptor {
             {
                 Some("an aggregate without arguments")
             }
-            Descriptor::Table(table) if table.types().any(has_rows) => Some(ROWS),
-            Descriptor::Type(named) if has_rows(&named.sql_type) => Some(ROWS),
+            Descriptor::Table(table) if table.types().any(holds_rows) => Some(ROWS),
+            Descriptor::Type(named) if holds_rows(&named.sql_type) => Some(ROWS),
             Descriptor::Table(table) => table.types().find_map(newer_type),
             Descriptor::View(view) => view.columns.iter().find_map(|(_, it)| newer_type(it)),
             Descriptor::Type(named) => newer_type(&named.sql_type),
@@ -116,10 +117,6 @@ impl Descriptor {
 
 fn is_any_range(oid: u32) -> bool {
     matches!(shape_of(oid), Some(Shape::Range | Shape::Multirange))
-}
-
-fn has_rows(sql_type: &SqlType) -> bool {
-    !super::row_types::relations_within(sql_type).is_empty()
 }
 
 fn newer_type(sql_type: &SqlType) -> Option<&'static str> {

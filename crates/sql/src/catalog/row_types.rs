@@ -32,6 +32,11 @@ pub fn relations_within(sql_type: &SqlType) -> Vec<ObjectId> {
     found
 }
 
+/// Whether it is or holds the row type of a table or view.
+pub fn holds_rows(sql_type: &SqlType) -> bool {
+    !relations_within(sql_type).is_empty()
+}
+
 /// The type whose fields are the live ones of these columns.
 pub(crate) fn of_columns(
     oid: ObjectId,

@@ -8,7 +8,7 @@ use super::DdlContext;
 use super::composite::{broken_definition, has_fields_by_position};
 use crate::catalog::Catalog;
 use crate::catalog::descriptor::{Column, NamedType, ObjectId, Table, View};
-use crate::catalog::row_types::{relations_within, row_type_oid};
+use crate::catalog::row_types::{holds_rows, relations_within, row_type_oid};
 use std::sync::Arc;
 use types::{Error, Result, SqlState, SqlType};
 
@@ -210,8 +210,7 @@ fn rows_within(table: &Table) -> usize {
 }
 
 fn has_rows(view: &View) -> bool {
-    let mut columns = view.columns.iter();
-    columns.any(|(_, it)| !relations_within(it).is_empty())
+    view.columns.iter().any(|(_, it)| holds_rows(it))
 }
 
 fn nests_too_much(table: &Table) -> bool {

@@ -612,8 +612,7 @@ fn polymorphic_type(data_type: &ast::DataType) -> Option<u32> {
         return None;
     };
     let name = super::names::object_name(name).join(".");
-    let name = name.strip_prefix("pg_catalog.").unwrap_or(&name);
-    crate::pg_catalog::type_names::type_oid(name).filter(|oid| pseudo::is_polymorphic(*oid))
+    crate::pg_catalog::type_names::type_oid(&name).filter(|oid| pseudo::is_polymorphic(*oid))
 }
 
 /// A cast to such a type leaves a value that fits it as it is.
