@@ -27,6 +27,11 @@ pub fn check() -> Result<()> {
     CURRENT.with_borrow(|current| current.as_ref().map_or(Ok(()), CancelToken::check))
 }
 
+/// The token that [`check`] asks.
+pub(crate) fn current() -> Option<CancelToken> {
+    CURRENT.with_borrow(Clone::clone)
+}
+
 /// Tells one statement that it is to end.
 #[derive(Clone, Default)]
 pub struct CancelToken(Arc<CancelState>);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use tokio_postgres::Client;
 
 /// Each goes on for ever, or for hours, in another part of the program.
-const HEAVY: [(&str, &str); 12] = [
+const HEAVY: [(&str, &str); 13] = [
     (
         "XPath",
         "SELECT xpath('//*[//*[//*[//*[//*[0]]]]]', ('<a>' || repeat('<b/>', 1000) || '</a>')::xml)",
@@ -18,6 +18,11 @@ const HEAVY: [(&str, &str); 12] = [
     (
         "a join that finds nothing",
         "SELECT count(*) FROM big x, big y, big z WHERE x.a + y.a > z.a + 100000",
+    ),
+    (
+        "a hash join that finds nothing",
+        "WITH p AS NOT MATERIALIZED (SELECT x.a + y.a AS n FROM big x, big y WHERE y.a <= 100)
+         SELECT count(*) FROM p l JOIN p r ON l.n % 2 = r.n % 2 AND l.n + r.n = 0",
     ),
     (
         "a sort",
@@ -113,6 +118,8 @@ async fn short_statements_are_answered_beside_heavy_ones() {
         let error = statement.await.expect("no panic").expect_err("canceled");
         assert_eq!(state(&error), "57014", "{what}: {error}");
     }
+    // A client has its error before the threads have noticed.
+    node.until_idle().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

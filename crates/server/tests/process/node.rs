@@ -187,14 +187,23 @@ impl Node {
     /// Pauses it, and returns once it does nothing any more: on a busy machine that takes a moment.
     pub async fn pause(&self) {
         self.signal("STOP");
-        let is_paused = || {
+        self.until_threads_are(|state| state == "T").await;
+    }
+
+    /// Returns once none of its threads computes or waits for a processor.
+    pub async fn until_idle(&self) {
+        self.until_threads_are(|state| state != "R").await;
+    }
+
+    async fn until_threads_are(&self, is_wanted: fn(&str) -> bool) {
+        let are_wanted = || {
             let threads = std::fs::read_dir(format!("/proc/{}/task", self.pid()));
             let threads = threads.expect("it runs").flatten();
             let mut stats = threads.filter_map(|thread| stat(&thread.path()));
-            stats.all(|fields| fields[0] == "T")
+            stats.all(|fields| is_wanted(&fields[0]))
         };
         let began = Instant::now();
-        while !is_paused() {
+        while !are_wanted() {
             assert!(began.elapsed() < DEADLINE, "it goes on");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }

@@ -4,6 +4,8 @@ use super::Plan;
 use super::expression::{Decoder, Encoder, Expression, unknown};
 use super::wire::Rows;
 use crate::functions::Registry;
+use crate::query::pauses::{as_written, looking};
+use crate::query::statement::Statement;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::common::{JoinSide, JoinType, NullEquality, Result};
@@ -84,7 +86,7 @@ impl Join {
             let origins = filter.column_indices().iter();
             let origins = origins.map(|it| (it.side == JoinSide::Left, it.index));
             Some(Condition {
-                predicate: encode(filter.expression(), filter.schema())?,
+                predicate: encode(as_written(filter.expression()), filter.schema())?,
                 columns: Rows(RecordBatch::new_empty(filter.schema().clone())),
                 origins: origins.collect(),
             })
@@ -119,11 +121,8 @@ impl Join {
                 ColumnIndex { index, side }
             });
             let predicate = decode(&it.predicate, &it.columns)?;
-            Ok(JoinFilter::new(
-                predicate,
-                origins.collect(),
-                it.columns.0.schema(),
-            ))
+            let filter = JoinFilter::new(predicate, origins.collect(), it.columns.0.schema());
+            Ok(looking(&filter, &Statement::of(decoder.options)?.cancel))
         });
         let kind = *KINDS.get(self.kind).ok_or_else(|| unknown("join"))?;
         let build = source_of(vec![self.build.0.clone()])?;

@@ -1,10 +1,10 @@
 //! Makes every plan pause and notice a cancel request.
 //!
 //! DataFusion's plans pause where their leaves give batches. Between two of those a join makes one output batch after
-//! the other (a million rows out of two times a thousand), and a nested loop join whose condition holds for no pair
+//! the other (a million rows out of two times a thousand), and a join whose condition holds for no pair
 //! makes none at all. This rule of the physical optimiser puts a [`Pauser`] above each
 //! join and each Unnest, which pauses and looks at the statement's cancel token, and has the conditions
-//! of nested loop joins look at it too. On its way it lets series of constants stream ([`SeriesExec`]).
+//! of joins look at it too. On its way it lets series of constants stream ([`SeriesExec`]).
 
 use super::errors::external;
 use super::one_input::{OneInput, Passing};
@@ -15,6 +15,7 @@ use crate::walk::Walk;
 use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::{FieldRef, Schema, SchemaRef};
 use datafusion::common::config::ConfigOptions;
+use datafusion::common::runtime::{JoinSetTracer, set_join_set_tracer};
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{DataFusionError, Result};
 use datafusion::execution::{RecordBatchStream, SendableRecordBatchStream, TaskContext};
@@ -27,7 +28,9 @@ use datafusion::physical_plan::joins::{
     CrossJoinExec, HashJoinExec, NestedLoopJoinExec, NestedLoopJoinExecBuilder, SortMergeJoinExec,
 };
 use datafusion::physical_plan::unnest::UnnestExec;
+use futures::future::BoxFuture;
 use futures::{Stream, StreamExt};
+use std::any::Any;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::pin::Pin;
@@ -73,25 +76,7 @@ fn with_pauses(
             Arc::new(series),
         ))));
     }
-    let node = match node.downcast_ref::<NestedLoopJoinExec>() {
-        Some(join) => match join.filter() {
-            Some(filter) => {
-                let looking = Looking {
-                    condition: Arc::clone(filter.expression()),
-                    cancel: context.cancel.clone(),
-                };
-                let filter = JoinFilter::new(
-                    Arc::new(looking),
-                    filter.column_indices().to_vec(),
-                    Arc::clone(filter.schema()),
-                );
-                let builder = NestedLoopJoinExecBuilder::from(join);
-                Arc::new(builder.with_filter(Some(filter)).build()?)
-            }
-            None => node,
-        },
-        None => node,
-    };
+    let node = looking_join(&node, &context.cancel)?.unwrap_or(node);
     let multiplies = node.is::<NestedLoopJoinExec>()
         || node.is::<CrossJoinExec>()
         || node.is::<HashJoinExec>()
@@ -101,6 +86,73 @@ fn with_pauses(
         true => Transformed::yes(Arc::new(OneInput::new(Pauser, node))),
         false => Transformed::no(node),
     })
+}
+
+/// `None` if it is no join with a condition.
+fn looking_join(
+    node: &Arc<dyn ExecutionPlan>,
+    cancel: &CancelToken,
+) -> Result<Option<Arc<dyn ExecutionPlan>>> {
+    if let Some(join) = node.downcast_ref::<NestedLoopJoinExec>()
+        && let Some(filter) = join.filter()
+    {
+        let builder = NestedLoopJoinExecBuilder::from(join);
+        let join = builder.with_filter(Some(looking(filter, cancel))).build()?;
+        return Ok(Some(Arc::new(join)));
+    }
+    if let Some(join) = node.downcast_ref::<HashJoinExec>()
+        && let Some(filter) = join.filter()
+    {
+        let builder = join.builder().with_filter(Some(looking(filter, cancel)));
+        return builder.build_exec().map(Some);
+    }
+    Ok(None)
+}
+
+/// The same condition of a join, which fails once the statement is canceled.
+pub(crate) fn looking(filter: &JoinFilter, cancel: &CancelToken) -> JoinFilter {
+    let looking = Looking {
+        condition: Arc::clone(filter.expression()),
+        cancel: cancel.clone(),
+    };
+    JoinFilter::new(
+        Arc::new(looking),
+        filter.column_indices().to_vec(),
+        Arc::clone(filter.schema()),
+    )
+}
+
+/// The condition that a join had before this rule.
+pub(crate) fn as_written(condition: &Arc<dyn PhysicalExpr>) -> &Arc<dyn PhysicalExpr> {
+    let looking = condition.downcast_ref::<Looking>();
+    looking.map_or(condition, |it| &it.condition)
+}
+
+/// Has [`crate::cancel::check`] ask a query's token also in the tasks that DataFusion starts for it.
+pub(super) fn share_tokens_with_tasks() {
+    // It fails only if this was done before.
+    let _ = set_join_set_tracer(&TokenSharing);
+}
+
+struct TokenSharing;
+
+type Output = Box<dyn Any + Send>;
+
+impl JoinSetTracer for TokenSharing {
+    fn trace_future(&self, task: BoxFuture<'static, Output>) -> BoxFuture<'static, Output> {
+        match crate::cancel::current() {
+            Some(cancel) => Box::pin(async move { cancel.during(task).await }),
+            None => task,
+        }
+    }
+
+    /// Those only read and write files.
+    fn trace_block(
+        &self,
+        work: Box<dyn FnOnce() -> Output + Send>,
+    ) -> Box<dyn FnOnce() -> Output + Send> {
+        work
+    }
 }
 
 /// Gives its input's batches, with pauses.

@@ -24,7 +24,7 @@ impl Fold {
             Fold::Extreme(Extreme {
                 wanted,
                 best: Datum::Null,
-                window: moving.then(VecDeque::new),
+                frame: moving.then(Candidates::default),
             })
         };
         match kind {
@@ -135,13 +135,8 @@ impl Fold {
     pub fn memory_size(&self) -> usize {
         match self {
             Fold::Extreme(extreme) => {
-                extreme.best.memory_size()
-                    + extreme
-                        .window
-                        .iter()
-                        .flatten()
-                        .map(Datum::memory_size)
-                        .sum::<usize>()
+                let candidates = extreme.frame.iter().flat_map(|it| &it.values);
+                extreme.best.memory_size() + candidates.map(|it| it.1.memory_size()).sum::<usize>()
             }
             Fold::Floats(floats) => floats.memory_size(),
             Fold::Vectors(vectors) => vectors.memory_size(),
@@ -312,46 +307,42 @@ impl NumericSum {
 pub(super) struct Extreme {
     wanted: Ordering,
     best: Datum,
-    /// The frame's values, if rows leave again.
-    window: Option<VecDeque<Datum>>,
+    /// In its place if rows leave again.
+    frame: Option<Candidates>,
+}
+
+/// The values of a moving frame that no later one beats or equals, oldest and so best first, each with its number.
+#[derive(Debug, Default)]
+struct Candidates {
+    values: VecDeque<(u64, Datum)>,
+    added: u64,
+    removed: u64,
 }
 
 impl Extreme {
-    fn better(&self, value: &Datum, best: &Datum) -> bool {
-        let ordering = value.compare(best);
-        best.is_null() || ordering == self.wanted || ordering == Ordering::Equal
-    }
-
     fn add(&mut self, value: Datum) {
-        match &mut self.window {
-            Some(window) => window.push_back(value),
-            None => {
-                if self.better(&value, &self.best) {
-                    self.best = value;
-                }
+        let replaces = |other: &Datum| value.compare(other) != self.wanted.reverse();
+        let Some(frame) = &mut self.frame else {
+            if self.best.is_null() || replaces(&self.best) {
+                self.best = value;
             }
-        }
+            return;
+        };
+        while frame.values.pop_back_if(|it| replaces(&it.1)).is_some() {}
+        frame.values.push_back((frame.added, value));
+        frame.added += 1;
     }
 
     fn remove_oldest(&mut self) {
-        if let Some(window) = &mut self.window {
-            window.pop_front();
+        if let Some(frame) = &mut self.frame {
+            frame.values.pop_front_if(|it| it.0 == frame.removed);
+            frame.removed += 1;
         }
     }
 
     fn finish(&self) -> Datum {
-        match &self.window {
-            None => self.best.clone(),
-            Some(window) => {
-                let mut best = &Datum::Null;
-                for value in window {
-                    if self.better(value, best) {
-                        best = value;
-                    }
-                }
-                best.clone()
-            }
-        }
+        let first = self.frame.as_ref().and_then(|it| it.values.front());
+        first.map_or(&self.best, |it| &it.1).clone()
     }
 }
 

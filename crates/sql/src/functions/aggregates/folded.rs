@@ -181,6 +181,8 @@ impl Accumulator for Folder {
     }
 
     fn evaluate(&mut self) -> DfResult<ScalarValue> {
+        // Some moving frames are folded anew for each row.
+        crate::cancel::check().map_err(external)?;
         let result = self.fold.finish().map_err(external)?;
         scalar_value(&result, &self.returns).map_err(external)
     }
