@@ -6,6 +6,7 @@ use super::expressions::Site;
 use super::functions::FunctionUdf;
 use super::names::object_name;
 use super::overload::undefined_function;
+use super::row_order::{Reach, numbered_unless_limited};
 use super::scope::Typed;
 use super::text_order::ordered_type;
 use crate::cluster::actions::Action;
@@ -499,7 +500,7 @@ impl Binder<'_> {
         let (mut input, mut order) = into_ordered(bound.plan);
         if order.is_empty()
             && let Some((numbered, number)) =
-                super::row_order::numbered_unless_limited(&input, &self.qualifier("row#"))?
+                numbered_unless_limited(&input, &self.qualifier("row#"), Reach::BelowJoins)?
         {
             (input, order) = (numbered, vec![number.sort(true, false)]);
         }

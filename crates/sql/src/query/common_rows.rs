@@ -12,8 +12,8 @@
 use super::async_methods::scan_by;
 use super::binder::{Bound, OutputColumn};
 use super::errors::{external, from_datafusion};
-use super::facts::expected_rows;
 use super::in_order::is_volatile;
+use super::join_sides::expected_rows;
 use super::kernels::as_type;
 use super::memory::KeptRows;
 use super::nested::{any_step, free_references, settle};

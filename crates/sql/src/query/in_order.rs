@@ -302,6 +302,7 @@ pub(super) async fn physical_plan(
         Some(context) => super::limit::with_constant_counts(plan, context)?,
         None => plan,
     };
+    let plan = super::kept_order::sorted_again(plan)?;
     let plan = super::computed_keys::as_columns(plan)?;
     let plan = super::maybe_null::despite_optimiser(plan)?;
     // Several cores would deal the numbers of a seed out in another way each time.

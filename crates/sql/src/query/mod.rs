@@ -96,6 +96,8 @@ mod index_scans;
 pub(crate) mod join_costs;
 pub(crate) mod join_keys;
 mod join_order;
+mod join_sides;
+mod kept_order;
 pub(crate) mod kernels;
 pub(crate) mod key_function;
 pub mod later;

@@ -14,8 +14,8 @@ use datafusion::common::{Column, Result as DfResult};
 use datafusion::functions_window::row_number::{row_number, row_number_udwf};
 use datafusion::logical_expr::{
     Expr, ExprFunctionExt, Filter, Join, JoinType, Limit, LogicalPlan, LogicalPlanBuilder,
-    Projection, Sort, SubqueryAlias, WindowFunctionDefinition, WindowUDF, build_join_schema, cast,
-    lit,
+    Projection, Sort, SortExpr, SubqueryAlias, Window, WindowFunctionDefinition, WindowUDF,
+    build_join_schema, cast, lit,
 };
 use std::sync::Arc;
 use types::Result;
@@ -65,6 +65,35 @@ pub(super) fn counts_rows_as_they_come(window: &Expr) -> bool {
             && call.params.partition_by.is_empty())
 }
 
+/// Whether a call such as `count(*) OVER ()` has no partitions and no order, so that its rows stay as they come.
+pub(super) fn is_over_all_rows(window: &Expr) -> bool {
+    match window {
+        Expr::Alias(alias) => is_over_all_rows(&alias.expr),
+        Expr::WindowFunction(call) => {
+            matches!(call.fun, WindowFunctionDefinition::AggregateUDF(_))
+                && call.params.order_by.is_empty()
+                && call.params.partition_by.is_empty()
+        }
+        _ => false,
+    }
+}
+
+/// Rows with further columns, and the order by those that they had where they were sorted.
+type Marked = (LogicalPlan, Vec<SortExpr>);
+
+/// What tells the order of sorted rows further up, and its name.
+#[derive(Clone, Copy)]
+enum Mark<'n> {
+    Place(&'n str),
+    /// They spare a sort, but are several and of any type.
+    Keys(&'n str),
+}
+
+/// The plan with columns for the keys by which it is sorted; `None` if it is not sorted. Their names begin with `name`.
+pub(super) fn with_sort_keys(plan: &LogicalPlan, name: &str) -> DfResult<Option<Marked>> {
+    carried(plan, Mark::Keys(name), Reach::BelowJoins)
+}
+
 /// The plan with a column called `name` that numbers its rows, and that column; `None` if it is not sorted.
 pub(super) fn numbered(plan: &LogicalPlan, name: &str) -> Result<Option<(LogicalPlan, Expr)>> {
     numbered_within(plan, name, Reach::BelowJoins)
@@ -72,7 +101,7 @@ pub(super) fn numbered(plan: &LogicalPlan, name: &str) -> Result<Option<(Logical
 
 /// Where a sort is looked for.
 #[derive(Clone, Copy, PartialEq)]
-enum Reach {
+pub(super) enum Reach {
     AboveJoins,
     BelowJoins,
 }
@@ -82,14 +111,15 @@ fn numbered_within(
     name: &str,
     reach: Reach,
 ) -> Result<Option<(LogicalPlan, Expr)>> {
-    let found = carried(plan, name, reach).map_err(from_datafusion)?;
-    Ok(found.map(|(plan, number)| (plan, Expr::Column(number))))
+    let found = carried(plan, Mark::Place(name), reach).map_err(from_datafusion)?;
+    Ok(found.map(|(plan, mut order)| (plan, order.swap_remove(0).expr)))
 }
 
-/// The same, but `None` also for a join, and below a limit, which asks for the sort itself and spares it most of its work.
+/// The same, but `None` also below a limit, which asks for the sort itself and spares it most of its work.
 pub(super) fn numbered_unless_limited(
     plan: &LogicalPlan,
     name: &str,
+    reach: Reach,
 ) -> Result<Option<(LogicalPlan, Expr)>> {
     let mut below = plan;
     while let LogicalPlan::Projection(Projection { input, .. })
@@ -100,13 +130,13 @@ pub(super) fn numbered_unless_limited(
     }
     match below {
         LogicalPlan::Limit(Limit { fetch: Some(_), .. }) => Ok(None),
-        _ => numbered_within(plan, name, Reach::AboveJoins),
+        _ => numbered_within(plan, name, reach),
     }
 }
 
 /// The plan with a sort that stays although no step above asks for it: that of a part of a UNION ALL, or below a window without an order.
 pub(super) fn kept(plan: LogicalPlan, name: &str) -> Result<LogicalPlan> {
-    let Some((rows, number)) = numbered_unless_limited(&plan, name)? else {
+    let Some((rows, number)) = numbered_unless_limited(&plan, name, Reach::AboveJoins)? else {
         return Ok(plan);
     };
     let shown = plan.schema().columns().into_iter().map(Expr::Column);
@@ -119,77 +149,83 @@ pub(super) fn kept(plan: LogicalPlan, name: &str) -> Result<LogicalPlan> {
 
 /// The same below a condition that acts, which would otherwise be put below the sort and see all rows.
 pub(super) fn kept_below_condition(plan: LogicalPlan, name: &str) -> Result<LogicalPlan> {
-    match numbered_unless_limited(&plan, name)? {
+    match numbered_unless_limited(&plan, name, Reach::AboveJoins)? {
         Some(_) => kept(plan, name).map(super::barrier::barrier),
         None => Ok(plan),
     }
 }
 
-fn carried(
-    plan: &LogicalPlan,
-    name: &str,
-    reach: Reach,
-) -> DfResult<Option<(LogicalPlan, Column)>> {
-    let below = match plan {
-        LogicalPlan::Sort(sort) => return sorted(sort, name).map(Some),
-        LogicalPlan::Join(join) if reach == Reach::BelowJoins => return joined(join, name),
+fn carried(plan: &LogicalPlan, mark: Mark<'_>, reach: Reach) -> DfResult<Option<Marked>> {
+    let below = match (plan, mark) {
+        (LogicalPlan::Sort(sort), Mark::Place(name)) => return with_places(sort, name).map(Some),
+        (LogicalPlan::Sort(sort), Mark::Keys(name)) => return with_keys(sort, name).map(Some),
+        (LogicalPlan::Join(join), _) if reach == Reach::BelowJoins => return joined(join, mark),
         // Numbers below the sort would have the calls made for all rows. The limit asks for the sort.
-        LogicalPlan::Limit(Limit {
-            fetch: Some(_),
-            input,
-            ..
-        }) if super::in_order::is_needed(input) => {
-            let is_sorted = carried(input, name, reach)?.is_some();
+        (
+            LogicalPlan::Limit(Limit {
+                fetch: Some(_),
+                input,
+                ..
+            }),
+            Mark::Place(name),
+        ) if super::in_order::is_needed(input) => {
+            let is_sorted = carried(input, mark, reach)?.is_some();
             let numbered = is_sorted.then(|| with_number(plan.clone(), row_number(), name));
-            return Ok(numbered
-                .transpose()?
-                .map(|it| (it, Column::new_unqualified(name))));
+            return Ok(numbered.transpose()?.map(|it| (it, by_number(name))));
         }
-        LogicalPlan::Projection(Projection { input, .. })
-        | LogicalPlan::Filter(Filter { input, .. })
-        | LogicalPlan::Limit(Limit { input, .. })
-        | LogicalPlan::SubqueryAlias(SubqueryAlias { input, .. }) => carried(input, name, reach)?,
+        (LogicalPlan::Window(window), _) if window.window_expr.iter().all(is_over_all_rows) => {
+            carried(&window.input, mark, reach)?
+        }
+        (
+            LogicalPlan::Projection(Projection { input, .. })
+            | LogicalPlan::Filter(Filter { input, .. })
+            | LogicalPlan::Limit(Limit { input, .. })
+            | LogicalPlan::SubqueryAlias(SubqueryAlias { input, .. }),
+            _,
+        ) => carried(input, mark, reach)?,
         _ => None,
     };
-    let Some((input, number)) = below else {
+    let Some((input, mut order)) = below else {
         return Ok(None);
     };
     let input = Arc::new(input);
-    Ok(Some(match plan {
+    let plan = match plan {
         LogicalPlan::Projection(projection) => {
             let mut outputs = projection.expr.clone();
-            outputs.push(Expr::Column(number.clone()));
-            let plan = Projection::try_new(outputs, input)?;
-            (LogicalPlan::Projection(plan), number)
+            outputs.extend(order.iter().map(|key| key.expr.clone()));
+            LogicalPlan::Projection(Projection::try_new(outputs, input)?)
         }
         LogicalPlan::Filter(filter) => {
-            let plan = Filter::try_new(filter.predicate.clone(), input)?;
-            (LogicalPlan::Filter(plan), number)
+            LogicalPlan::Filter(Filter::try_new(filter.predicate.clone(), input)?)
         }
-        LogicalPlan::Limit(limit) => {
-            let limit = Limit {
-                input,
-                ..limit.clone()
-            };
-            (LogicalPlan::Limit(limit), number)
+        LogicalPlan::Window(window) => {
+            LogicalPlan::Window(Window::try_new(window.window_expr.clone(), input)?)
         }
+        LogicalPlan::Limit(limit) => LogicalPlan::Limit(Limit {
+            input,
+            ..limit.clone()
+        }),
         LogicalPlan::SubqueryAlias(alias) => {
-            let plan = SubqueryAlias::try_new(input, alias.alias.clone())?;
-            let number = Column::new(Some(alias.alias.clone()), number.name);
-            (LogicalPlan::SubqueryAlias(plan), number)
+            for key in &mut order {
+                if let Expr::Column(column) = &mut key.expr {
+                    column.relation = Some(alias.alias.clone());
+                }
+            }
+            LogicalPlan::SubqueryAlias(SubqueryAlias::try_new(input, alias.alias.clone())?)
         }
         _ => return Ok(None),
-    }))
+    };
+    Ok(Some((plan, order)))
 }
 
-fn joined(join: &Join, name: &str) -> DfResult<Option<(LogicalPlan, Column)>> {
+fn joined(join: &Join, mark: Mark<'_>) -> DfResult<Option<Marked>> {
     let side = match join.join_type {
         JoinType::Inner if join.left.max_rows() == Some(1) => 1,
         JoinType::Inner | JoinType::Left => 0,
         _ => return Ok(None),
     };
     let mut sides = [Arc::clone(&join.left), Arc::clone(&join.right)];
-    let Some((input, number)) = carried(&sides[side], name, Reach::BelowJoins)? else {
+    let Some((input, order)) = carried(&sides[side], mark, Reach::BelowJoins)? else {
         return Ok(None);
     };
     sides[side] = Arc::new(input);
@@ -201,7 +237,11 @@ fn joined(join: &Join, name: &str) -> DfResult<Option<(LogicalPlan, Column)>> {
         schema,
         ..join.clone()
     };
-    Ok(Some((LogicalPlan::Join(join), number)))
+    Ok(Some((LogicalPlan::Join(join), order)))
+}
+
+fn by_number(name: &str) -> Vec<SortExpr> {
+    vec![Expr::Column(Column::new_unqualified(name)).sort(true, false)]
 }
 
 fn with_number(plan: LogicalPlan, number: Expr, name: &str) -> DfResult<LogicalPlan> {
@@ -213,7 +253,7 @@ fn with_number(plan: LogicalPlan, number: Expr, name: &str) -> DfResult<LogicalP
     LogicalPlanBuilder::from(numbered).project(outputs)?.build()
 }
 
-fn sorted(sort: &Sort, name: &str) -> DfResult<(LogicalPlan, Column)> {
+fn with_places(sort: &Sort, name: &str) -> DfResult<Marked> {
     let place = WindowUDF::clone(&row_number_udwf()).with_aliases([PLACE]);
     let number = place.call(Vec::new()).order_by(sort.expr.clone()).build()?;
     let input = with_number(sort.input.as_ref().clone(), number, name)?;
@@ -221,7 +261,24 @@ fn sorted(sort: &Sort, name: &str) -> DfResult<(LogicalPlan, Column)> {
         input: Arc::new(input),
         ..sort.clone()
     });
-    Ok((plan, Column::new_unqualified(name)))
+    Ok((plan, by_number(name)))
+}
+
+fn with_keys(sort: &Sort, name: &str) -> DfResult<Marked> {
+    let mut outputs = Vec::from_iter(sort.input.schema().columns().into_iter().map(Expr::Column));
+    let mut order = Vec::with_capacity(sort.expr.len());
+    for (number, key) in sort.expr.iter().enumerate() {
+        let name = format!("{name} key#{number}");
+        outputs.push(key.expr.clone().alias(&name));
+        order.push(key.with_expr(Expr::Column(Column::new_unqualified(name))));
+    }
+    let input = Projection::try_new(outputs, Arc::clone(&sort.input))?;
+    let plan = LogicalPlan::Sort(Sort {
+        expr: order.clone(),
+        input: Arc::new(LogicalPlan::Projection(input)),
+        fetch: sort.fetch,
+    });
+    Ok((plan, order))
 }
 
 /// The expression with its aggregates in the order of `number`.

@@ -57,6 +57,7 @@ impl Runtime {
     /// `memory_bytes` bounds what all queries together and the columns kept between them may hold, and
     /// `column_bytes` the columns alone; `partitions` is the number of cores that one query may use.
     pub fn new(memory_bytes: usize, column_bytes: usize, partitions: usize) -> Result<Self> {
+        super::pauses::share_tokens_with_tasks();
         let columns = Arc::new(ColumnCache::new(column_bytes, memory_bytes));
         let pool: Arc<dyn MemoryPool> = Arc::new(QueryMemory::new(memory_bytes, columns.clone()));
         let environment = RuntimeEnvBuilder::new()
@@ -90,7 +91,7 @@ impl Runtime {
         rules.insert(0, Arc::new(super::equality::SqlEquality));
         super::grouping_sets::NamedKeys::insert_in(&mut rules);
         let mut physical = PhysicalOptimizer::new().rules;
-        super::facts::JoinsByFacts::replace_in(&mut physical);
+        super::join_sides::JoinsByFacts::replace_in(&mut physical);
         super::safeguards::Safeguards::insert_in(&mut physical);
         physical.insert(0, Arc::new(super::set_order::SetOrder));
         physical.insert(0, Arc::new(super::grouping_sets::GroupingSets));

@@ -154,7 +154,7 @@ pub struct ScanExec {
     /// In key order, within and between the partitions, but for buckets: they follow each other.
     partitions: Vec<Arc<[Segment]>>,
     columns: Vec<ColumnStatistics>,
-    /// See [`super::facts::JoinsByFacts`].
+    /// See [`super::join_sides::JoinsByFacts`].
     tells_facts: bool,
     mark: Arc<OnceLock<Mark>>,
     key_filters: Vec<KeyFilter>,
