@@ -131,7 +131,7 @@ impl FunctionUdf {
         for ((array, sql_type), argument) in arrays.iter().zip(&self.argument_types).zip(arguments)
         {
             // A constant has one row, and stays.
-            if row < array.len() {
+            if row < array.len() && !super::repeats::is_as_before(array, row) {
                 // The call itself counts what it is given.
                 drop(context.large_values.hold_value(array, row)?);
                 *argument = datum_at(array, row, sql_type)?;

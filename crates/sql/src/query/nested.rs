@@ -341,6 +341,29 @@ pub(super) fn seen_from_inside(expr: Expr, schema: &DFSchema) -> DfResult<Expr> 
     .data()
 }
 
+/// The arguments of aggregates that are computed where their subqueries are. There the value of one that reads no row is a constant; as a
+/// column it would be copied and decoded for each row, however large it is.
+fn arguments_with_subqueries(node: &LogicalPlan) -> Vec<&Expr> {
+    let LogicalPlan::Aggregate(step) = node else {
+        return Vec::new();
+    };
+    let calls = step.aggr_expr.iter().map(|call| match call {
+        Expr::Alias(alias) => &alias.expr,
+        other => other,
+    });
+    let arguments = calls.flat_map(|call| match call {
+        Expr::AggregateFunction(call) if call.params.filter.is_none() => &call.params.args[..],
+        _ => &[],
+    });
+    let may_move = |it: &&Expr| {
+        contains_subquery(it)
+            && !it.is_volatile()
+            && !it.contains_outer()
+            && !super::in_order::has_waiting_call(it)
+    };
+    arguments.filter(may_move).collect()
+}
+
 /// Computes the node's subqueries, but those to `keep`, in a projection below it.
 fn hoist(
     node: LogicalPlan,
@@ -355,14 +378,16 @@ fn hoist(
     let mut known: Vec<(Expr, Expr)> = Vec::new();
     let preserver = NamePreserver::new(&node);
     let mut exprs = Vec::new();
+    let whole = arguments_with_subqueries(&node);
     for expr in node.expressions() {
         let (name, branches) = (preserver.save(&expr), Branches::for_hoisting(&expr));
         let expr = expr
             .transform_down(|e| {
-                if subquery_in(&e).is_none() || keep(&e) {
-                    return Ok(Transformed::no(e));
-                }
-                let e = branches.in_branch(e);
+                let e = match subquery_in(&e) {
+                    Some(_) if !keep(&e) => branches.in_branch(e),
+                    None if whole.contains(&&e) => e,
+                    _ => return Ok(Transformed::no(e)),
+                };
                 let column = match known.iter().find(|(from, _)| *from == e) {
                     Some((_, column)) => column.clone(),
                     None => {

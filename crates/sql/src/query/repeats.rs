@@ -27,6 +27,15 @@ pub(super) fn first_rows(arguments: &[ArrayRef]) -> Option<Vec<usize>> {
     }
 }
 
+/// Whether a row has the very bytes of the row before it, as where a join or a subquery gives many rows one value.
+pub(super) fn is_as_before(column: &ArrayRef, row: usize) -> bool {
+    column.as_binary_view_opt().is_some_and(|it| {
+        row > 0
+            && it.views()[row] == it.views()[row - 1]
+            && it.is_valid(row) == it.is_valid(row - 1)
+    })
+}
+
 fn firsts<T: Hash + Eq>(values: impl ExactSizeIterator<Item = T>) -> Option<Vec<usize>> {
     let (mut seen, mut firsts) = (FxHashMap::default(), Vec::with_capacity(values.len()));
     for (row, value) in values.enumerate() {
