@@ -435,6 +435,16 @@ impl TableCodec {
         Ok(row)
     }
 
+    /// Gives `row` a place for each column, and fills those at `positions`. The others stay as they are, or NULL.
+    pub fn decode_into(&self, row: &mut Row, bytes: &[u8], positions: &[usize]) -> Result<()> {
+        let view = self.view(bytes)?;
+        row.resize(self.table.columns.len(), Datum::Null);
+        for position in positions {
+            row[*position] = self.column(&view, *position)?;
+        }
+        Ok(())
+    }
+
     /// All columns by position, dropped ones as NULL.
     pub fn decode_whole_row(&self, bytes: &[u8]) -> Result<Row> {
         let view = self.view(bytes)?;

@@ -18,7 +18,10 @@ pub trait RowExpression: Send + Sync {
         false
     }
 
-    /// `row` holds every column of the table by position, dropped ones as NULL.
+    /// The positions of the columns that it reads, perhaps repeated.
+    fn collect_columns(&self, out: &mut Vec<usize>);
+
+    /// `row` has a place for every column of the table, and values in those that it reads.
     fn evaluate(&self, row: &[Datum], ctx: &StatementContext) -> Result<Datum>;
 }
 

@@ -98,6 +98,7 @@ pub(crate) mod short_names;
 pub(crate) mod sources;
 mod system_settings;
 mod table_change;
+mod taken_keys;
 pub(crate) mod temporary;
 #[cfg(test)]
 mod tests;

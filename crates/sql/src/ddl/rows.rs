@@ -17,18 +17,18 @@ use crate::waiting::settled;
 use std::collections::VecDeque;
 use std::ops::Bound;
 use std::sync::Arc;
-use txn::kv::{Key, ReadScope, Span};
+use txn::kv::{Key, ReadScope, Span, Value};
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
 
 /// Rows of one page: enough to hide a page's fixed cost, which is a round trip at a node that does not hold the
 /// lease, few enough to notice a cancel soon.
-const PAGE_ROWS: usize = 4096;
+pub(super) const PAGE_ROWS: usize = 4096;
 pub(super) const PAGE_BYTES: usize = 4 << 20;
 
 /// A cursor over the rows of a locked table as they are now, own writes included: whoever held the lock
 /// before may have written some after the transaction's snapshot.
 pub(super) struct Rows {
-    codec: TableCodec,
+    pub codec: TableCodec,
     /// What is not read yet.
     spans: VecDeque<Span>,
     pub view: ReadView,
@@ -67,6 +67,17 @@ impl Rows {
 
     /// The next page; empty at the end.
     pub async fn next(&mut self, ctx: &StatementContext) -> Result<Vec<(Key, Row)>> {
+        let stored = self.next_stored(ctx).await?;
+        let mut out = Vec::with_capacity(stored.len());
+        for (key, value) in stored {
+            ctx.pace().await?;
+            out.push((key, self.codec.decode_whole_row(&value)?));
+        }
+        Ok(out)
+    }
+
+    /// The same, not decoded.
+    pub async fn next_stored(&mut self, ctx: &StatementContext) -> Result<Vec<(Key, Value)>> {
         let mut out = Vec::new();
         while out.is_empty() {
             let Some(span) = self.spans.pop_front() else {
@@ -81,11 +92,7 @@ impl Rows {
                 it.rows += page.rows.len() as u64;
                 it.bytes += page.rows.iter().map(|it| it.1.len() as u64).sum::<u64>();
             });
-            out.reserve(page.rows.len());
-            for (key, value, _) in page.rows {
-                ctx.pace().await?;
-                out.push((key, self.codec.decode_whole_row(&value)?));
-            }
+            out.extend(page.rows.into_iter().map(|(key, value, _)| (key, value)));
             if let Some(start) = page.resume {
                 self.spans.push_front(Span {
                     start,
@@ -186,15 +193,18 @@ impl IndexExpressions {
     }
 
     /// The positions of the columns that [`IndexExpressions::values`] may read.
-    pub fn columns(&self, table: &Table, index: &Index) -> Vec<usize> {
-        let plain = index.columns.iter().map(|column| match column.key {
-            IndexKey::Column(position) if self.predicate.is_none() => Some(position),
-            _ => None,
-        });
-        let included = index.stored_includes().iter().copied().map(Some);
-        let all = || (0..table.columns.len()).filter(|at| !table.columns[*at].dropped);
-        let plain: Option<Vec<usize>> = plain.chain(included).collect();
-        plain.unwrap_or_else(|| all().collect())
+    pub fn columns(&self, index: &Index) -> Vec<usize> {
+        let mut positions = index.stored_includes().to_vec();
+        positions.extend(index.columns.iter().filter_map(|column| match column.key {
+            IndexKey::Column(position) => Some(position),
+            IndexKey::Expression(..) => None,
+        }));
+        for expression in self.keys.iter().flatten().chain(&self.predicate) {
+            expression.collect_columns(&mut positions);
+        }
+        positions.sort_unstable();
+        positions.dedup();
+        positions
     }
 
     /// Whether they call routines.
@@ -249,7 +259,7 @@ pub(super) async fn build_index(
 ) -> Result<()> {
     let rows = Rows::open(d, table).await?;
     let mut rows = rows.shown(d.statement, table.indexes[at].oid);
-    let mut page = rows.next(d.statement).await?;
+    let mut page = rows.next_stored(d.statement).await?;
     if page.is_empty() {
         return Ok(());
     }
@@ -264,13 +274,15 @@ pub(super) async fn build_index(
         }
         return Ok(());
     }
+    let (columns, mut row) = (expressions.columns(index), Row::new());
     while !page.is_empty() {
         let mut entries = NewRows::with_capacity(page.len());
         let mut indexed = Vec::with_capacity(page.len());
-        for (row_key, row) in &page {
+        for (row_key, stored) in &page {
             d.statement.pace().await?;
+            codec.decode_into(&mut row, stored, &columns)?;
             let _actor = d.statement.call_as(Actor::Owner(table.owner));
-            let Some(values) = expressions.settled_values(index, row, d.statement).await? else {
+            let Some(values) = expressions.settled_values(index, &row, d.statement).await? else {
                 continue;
             };
             if !index.is_ordered() {
@@ -289,7 +301,7 @@ pub(super) async fn build_index(
         if let Some(number) = entries.put(d.txn, &codec, Access::Secondary(at))? {
             return Err(duplicate(table, Some(index), &indexed[number], d.statement));
         }
-        page = rows.next(d.statement).await?;
+        page = rows.next_stored(d.statement).await?;
     }
     if index.is_searched() {
         refuse_same_keys(d, table, at).await?;

@@ -33,6 +33,12 @@ enum Tiny {
 }
 
 impl RowExpression for Tiny {
+    fn collect_columns(&self, out: &mut Vec<usize>) {
+        if let Tiny::Positive(at) = self {
+            out.push(*at);
+        }
+    }
+
     fn evaluate(&self, row: &[Datum], _: &StatementContext) -> Result<Datum> {
         Ok(match self {
             Tiny::Constant(value) => value.clone(),

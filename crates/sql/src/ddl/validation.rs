@@ -3,24 +3,47 @@
 use super::DdlContext;
 use super::analysis::RowExpression;
 use super::rows::Rows;
+use super::taken_keys::taken;
 use crate::catalog::descriptor::{Check, ForeignKey, ObjectId, Table};
 use crate::context::{ReadView, StatementContext};
 use crate::direct::AccessPath;
 use crate::dml::periods::Gaps;
 use crate::dml::prepared::path_to_key;
 use crate::dml::violations::shown;
+use crate::jobs::work::MOST_CHECKED_ROWS;
 use crate::table_codec::{Access, Places, TableCodec};
 use crate::waiting::settled;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use txn::kv::Key;
+use txn::kv::{Key, Value};
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
 
-/// Rows whose parents are looked up together: their calls to another node share its round trip.
-const PARENTS_AT_ONCE: usize = 256;
+/// About the most bytes of the rows that are checked together.
+const BATCH_BYTES: usize = 8 << 20;
+/// Rows whose periods are searched for together: their calls to another node share its round trip.
+const SEARCHES_AT_ONCE: usize = 256;
 /// About what a lookup at another node costs more than one here.
 const REMOTE_LOOKUP: Duration = Duration::from_micros(20);
+
+/// Stored rows that are checked together.
+#[derive(Default)]
+pub(super) struct Batch {
+    rows: Vec<Value>,
+    bytes: usize,
+}
+
+impl Batch {
+    /// Takes a page. Returns how many rows it wants yet, of `rows` in all: none after the table's last, empty page.
+    pub fn fill(&mut self, page: Vec<(Key, Value)>, rows: usize) -> usize {
+        let is_last = page.is_empty();
+        self.bytes += page.iter().map(|(_, row)| row.len()).sum::<usize>();
+        self.rows.extend(page.into_iter().map(|(_, row)| row));
+        match is_last || self.bytes >= BATCH_BYTES {
+            true => 0,
+            false => rows.saturating_sub(self.rows.len()),
+        }
+    }
+}
 
 /// What all rows of a table must meet.
 pub(super) enum Rule {
@@ -111,24 +134,25 @@ impl Rule {
     pub async fn check(
         &self,
         d: &DdlContext<'_>,
-        table: &Table,
+        codec: &TableCodec,
         view: &ReadView,
-        rows: &[(Key, Row)],
+        batch: &Batch,
     ) -> Result<()> {
         let (check, condition) = match self {
             Rule::Check(check, condition) => (check, condition),
             Rule::ForeignKey(reference) => {
-                let parents = crate::table_codec::spans_of_tables(reference.data_ids().collect());
-                let saving = REMOTE_LOOKUP * rows.len() as u32;
-                view.shards.catch_up(&parents, view.at, saving).await;
-                for rows in rows.chunks(PARENTS_AT_ONCE) {
-                    reference.check(d, table, view, rows).await?;
-                }
-                return Ok(());
+                return reference.check(d, codec, view, &batch.rows).await;
             }
         };
-        for (_, row) in rows {
+        let (table, mut columns) = (codec.table(), Vec::new());
+        condition.collect_columns(&mut columns);
+        columns.sort_unstable();
+        columns.dedup();
+        let mut row = Row::new();
+        for stored in &batch.rows {
             d.statement.pace().await?;
+            codec.decode_into(&mut row, stored, &columns)?;
+            let row = &row;
             if settled(d.statement, |ctx| condition.evaluate(row, ctx)).await? == Datum::Bool(false)
             {
                 return Err(Error::new(
@@ -158,11 +182,14 @@ impl Reference {
     async fn check(
         &self,
         d: &DdlContext<'_>,
-        table: &Table,
+        codec: &TableCodec,
         view: &ReadView,
-        rows: &[(Key, Row)],
+        rows: &[Value],
     ) -> Result<()> {
-        let key = &self.key;
+        let (key, table) = (&self.key, &**codec.table());
+        let parents = crate::table_codec::spans_of_tables(self.data_ids().collect());
+        let saving = REMOTE_LOOKUP * rows.len() as u32;
+        view.shards.catch_up(&parents, view.at, saving).await;
         let link = crate::dml::key_types::Link {
             key,
             child: table,
@@ -170,9 +197,9 @@ impl Reference {
         };
         // Each with the values that it wants, if a parent can have them.
         let mut orphans = Vec::new();
-        for (_, row) in rows {
+        for row in rows {
             d.statement.pace().await?;
-            let own = Vec::from_iter(key.columns.iter().map(|at| row[*at].clone()));
+            let own = codec.decode_row(row, &key.columns)?;
             match own.iter().filter(|value| value.is_null()).count() {
                 0 => orphans.push((row, link.in_parent(&own).map(Vec::from))),
                 nulls if key.match_full && nulls < own.len() => orphans.push((row, None)),
@@ -186,36 +213,49 @@ impl Reference {
                 let found = wanted.as_ref().and_then(|wanted| lookup.places(wanted));
                 places.push(found.unwrap_or_default());
             }
-            let taken = taken(view, places.iter().flatten().collect()).await?;
+            let keys = places.iter().flatten().map(Vec::as_slice).collect();
+            let taken = taken(d.statement, view, keys).await?;
             let mut of_each = places.iter();
             orphans.retain(|_| {
                 !of_each
                     .next()
                     .into_iter()
                     .flatten()
-                    .any(|it| taken.contains(it))
+                    .any(|it| taken.binary_search(&&it[..]).is_ok())
             });
         }
         for path in &self.searches {
-            let mut asked = Vec::with_capacity(orphans.len());
-            for (_, wanted) in &orphans {
-                let ctx = d.statement;
-                asked.push(async move {
-                    let Some(wanted) = wanted else {
-                        return Ok(false);
-                    };
-                    Gaps::new(key, &self.table, path, wanted)?
-                        .are_filled_in(view, ctx)
-                        .await
-                });
+            let mut are_covered = Vec::with_capacity(orphans.len());
+            for orphans in orphans.chunks(SEARCHES_AT_ONCE) {
+                d.statement.pause().await?;
+                let mut asked = Vec::with_capacity(orphans.len());
+                for (_, wanted) in orphans {
+                    let ctx = d.statement;
+                    asked.push(async move {
+                        let Some(wanted) = wanted else {
+                            return Ok(false);
+                        };
+                        Gaps::new(key, &self.table, path, wanted)?
+                            .are_filled_in(view, ctx)
+                            .await
+                    });
+                }
+                are_covered.extend(futures::future::try_join_all(asked).await?);
             }
-            let mut are_covered = futures::future::try_join_all(asked).await?.into_iter();
+            let mut are_covered = are_covered.into_iter();
             orphans.retain(|_| are_covered.next() == Some(false));
         }
-        match orphans.first() {
-            Some((row, _)) => Err(missing_reference(table, &self.table, key, row, d.statement)),
-            None => Ok(()),
-        }
+        let Some((row, _)) = orphans.first() else {
+            return Ok(());
+        };
+        let row = codec.decode_whole_row(row)?;
+        Err(missing_reference(
+            table,
+            &self.table,
+            key,
+            &row,
+            d.statement,
+        ))
     }
 }
 
@@ -228,23 +268,6 @@ impl Lookup {
         let values: Vec<Datum> = self.order.iter().map(value).collect::<Option<_>>()?;
         self.codec.places(self.access, &values, 0)
     }
-}
-
-/// Those of the keys that have a value. Other nodes are asked for all at once.
-async fn taken<'k>(
-    view: &ReadView,
-    mut keys: BTreeSet<&'k Vec<u8>>,
-) -> Result<BTreeSet<&'k Vec<u8>>> {
-    let mut asked = Vec::with_capacity(keys.len());
-    for key in &keys {
-        asked.push(
-            view.get(key)
-                .map(|found| found.map(|value| value.is_some())),
-        );
-    }
-    let mut are_taken = futures::future::try_join_all(asked).await?.into_iter();
-    keys.retain(|_| are_taken.next() == Some(true));
-    Ok(keys)
 }
 
 /// Checks that all rows of a table meet a check or a foreign key. Its writers are kept out, or know the constraint.
@@ -260,12 +283,14 @@ pub(super) async fn check_rows(
     let spans = rule.spans(table);
     let view = d.newest_view_in(txn::ReadScope::Spans(&spans)).await?;
     let mut rows = Rows::in_view(view, table)?.shown(d.statement, 0);
-    let mut page = rows.next(d.statement).await?;
-    while !page.is_empty() {
-        rule.check(d, table, &rows.view, &page).await?;
-        page = rows.next(d.statement).await?;
+    loop {
+        let mut batch = Batch::default();
+        while batch.fill(rows.next_stored(d.statement).await?, MOST_CHECKED_ROWS) > 0 {}
+        if batch.rows.is_empty() {
+            return Ok(());
+        }
+        rule.check(d, &rows.codec, &rows.view, &batch).await?;
     }
-    Ok(())
 }
 
 /// The access path that finds referenced rows, and for each of its columns: the place in the

@@ -98,6 +98,9 @@ pub struct ConstraintCheck {
     /// It was added by the statement, and goes if they do not.
     pub added: bool,
     pub read: TableRead,
+    /// Rows of one step; 0: it has not been said.
+    #[serde(default)]
+    step_rows: usize,
 }
 
 /// An index or a constraint of a partitioned table, one partition after the other.
@@ -177,6 +180,9 @@ pub struct LockedRead {
 const FIRST_ROWS: usize = 500;
 const LEAST_ROWS: usize = 50;
 const MOST_ROWS: usize = 4000;
+/// Rows that are held against a constraint together. The more there are, the closer their parents lie to each other.
+const LEAST_CHECKED_ROWS: usize = 1000;
+pub const MOST_CHECKED_ROWS: usize = 32 << 10;
 /// Steps that lock their rows after one was disturbed: the work that was in vain is small beside theirs.
 const LOCKING_STEPS: u32 = 25;
 /// About a second of work. Few large commits make less work for the storage engine than many small ones.
@@ -323,7 +329,21 @@ impl ConstraintCheck {
             constraint,
             added,
             read: TableRead::default(),
+            step_rows: 0,
         }
+    }
+
+    pub fn step_rows(&self) -> usize {
+        self.step_rows.max(LEAST_CHECKED_ROWS)
+    }
+
+    /// Makes the next step longer or shorter, after one that took so long. No writer waits for it, but a definition may.
+    fn pace(&mut self, taken: Duration) {
+        self.step_rows = match taken {
+            taken if taken > 4 * STEP_TIME => self.step_rows() / 2,
+            taken if taken < 2 * STEP_TIME => MOST_CHECKED_ROWS.min(2 * self.step_rows()),
+            _ => self.step_rows(),
+        };
     }
 }
 
@@ -385,6 +405,7 @@ impl Work {
         match self.current_mut() {
             Work::Index(build) => build.rows.pace(taken),
             Work::Copy(copy) => copy.rows.pace(taken),
+            Work::Constraint(check) => check.pace(taken),
             _ => {}
         }
     }

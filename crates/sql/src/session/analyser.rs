@@ -45,6 +45,10 @@ impl RowExpression for Compiled {
         self.0.waits()
     }
 
+    fn collect_columns(&self, out: &mut Vec<usize>) {
+        self.0.collect_columns(out);
+    }
+
     fn evaluate(&self, row: &[Datum], ctx: &StatementContext) -> Result<Datum> {
         self.0.eval(row, &[], ctx)
     }

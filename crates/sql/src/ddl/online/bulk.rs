@@ -55,18 +55,15 @@ pub(super) async fn add_entries(
         false => rows.next_quiet_step(),
     };
     let end_bytes = rows.read.bytes + (batches * BATCH_BYTES) as u64;
-    let columns = expressions.columns(codec.table(), index);
-    let mut row = vec![Datum::Null; codec.table().columns.len()];
+    let columns = expressions.columns(index);
+    let mut row = Vec::new();
     while !rows.read.is_over && rows.read.bytes < end_bytes {
         let (mut read, mut entries) = (rows.read.clone(), FreshBuilder::default());
         // By its entries: a transaction keeps only a few batches apart that overlap.
         while !read.is_over && read.bytes < end_bytes && entries.bytes().len() < BATCH_BYTES {
             for (key, stored) in read.old_rows(d, codec, &view, PAGE_ROWS).await? {
                 d.statement.pace().await?;
-                let stored = codec.view(&stored)?;
-                for position in &columns {
-                    row[*position] = codec.column(&stored, *position)?;
-                }
+                codec.decode_into(&mut row, &stored, &columns)?;
                 let Some(values) = expressions.settled_values(index, &row, d.statement).await?
                 else {
                     continue;

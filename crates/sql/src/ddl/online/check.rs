@@ -2,8 +2,9 @@
 
 use super::super::DdlContext;
 use super::super::context::gone;
-use super::super::validation::Rule;
-use super::reading::{STEP_ROWS, hold};
+use super::super::rows::PAGE_ROWS;
+use super::super::validation::{Batch, Rule};
+use super::reading::hold;
 use crate::jobs::work::ConstraintCheck;
 use crate::table_codec::TableCodec;
 use std::sync::Arc;
@@ -23,13 +24,13 @@ pub(super) async fn step(d: &mut DdlContext<'_>, check: &mut ConstraintCheck) ->
     let codec = TableCodec::new(Arc::clone(&table))?;
     let spans = rule.spans(&table);
     let view = d.newest_view_in(ReadScope::Spans(&spans)).await?;
-    let page = check.read.page(d, &codec, &view, STEP_ROWS).await?;
-    let mut rows = Vec::with_capacity(page.len());
-    for (key, value) in page {
-        d.statement.pace().await?;
-        rows.push((key, codec.decode_whole_row(&value)?));
+    let (mut batch, rows) = (Batch::default(), check.step_rows());
+    let mut wanted = rows;
+    while wanted > 0 {
+        let page = check.read.page(d, &codec, &view, wanted.min(PAGE_ROWS));
+        wanted = batch.fill(page.await?, rows);
     }
-    rule.check(d, &table, &view, &rows).await?;
+    rule.check(d, &codec, &view, &batch).await?;
     Ok(false)
 }
 

@@ -4,7 +4,7 @@ use super::super::DdlContext;
 use super::super::context::gone;
 use super::super::new_rows::NewRows;
 use super::super::rows::{self, IndexExpressions};
-use super::reading::{STEP_ROWS, hold, left_of, try_lock};
+use super::reading::{hold, left_of, try_lock};
 use crate::catalog::descriptor::{IndexKey, IndexKind, ObjectId, Table};
 use crate::dml::violations::duplicate;
 use crate::dml::writer::found;
@@ -17,6 +17,9 @@ use std::sync::Arc;
 use txn::LockedRow;
 use txn::kv::{Key, LockMode, ReadScope, WaitPolicy};
 use types::{Datum, Error, Result, Row, SqlState, key};
+
+/// Old entries that one step deletes.
+const DELETED_ENTRIES: usize = 1000;
 
 pub(super) fn place_of(table: &Table, index: ObjectId) -> Result<usize> {
     let found = table.indexes.iter().position(|known| known.oid == index);
@@ -249,7 +252,9 @@ pub(super) async fn delete_entries(
     let end = span.end.clone();
     let scope = ReadScope::Spans(std::slice::from_ref(&span));
     let view = d.newest_view_in(scope).await?;
-    let page = view.scan(span, false, STEP_ROWS, rows::PAGE_BYTES).await?;
+    let page = view
+        .scan(span, false, DELETED_ENTRIES, rows::PAGE_BYTES)
+        .await?;
     entries.next = Some(StoredKey(page.resume.unwrap_or(end)));
     for (key, _, _) in page.rows {
         d.txn.delete(key)?;

@@ -1,4 +1,4 @@
-//! Going through the rows that a table had when a definition began, page by page, one page in a step.
+//! Going through the rows that a table had when a definition began, page by page.
 
 use super::super::DdlContext;
 use super::super::rows::PAGE_BYTES;
@@ -11,8 +11,6 @@ use txn::LockedRow;
 use txn::kv::{Key, LockMode, Span, Value, WaitPolicy};
 use types::{Result, Row};
 
-/// Rows of a step that locks none.
-pub(super) const STEP_ROWS: usize = 1000;
 /// The fewest rows of a step in a table with regions: its time goes into round trips, and fewer rows would not shorten it.
 const FAR_STEP_ROWS: usize = 512;
 
