@@ -42,6 +42,17 @@ fn a_cascade_finds_the_rows_that_came_while_it_waited_for_their_parent() {
 }
 
 #[test]
+fn one_scan_for_many_parents_misses_no_child_that_gets_another_key() {
+    let tables = family(CASCADE)
+        + "; INSERT INTO p VALUES (3), (4); INSERT INTO c VALUES (8, 2), (9, 3), (10, 4)";
+    // The search after the first wait has a snapshot in which the others have their new keys already.
+    let moves = "UPDATE c SET id = id + 10";
+    let (mut stage, answer) = race(&tables, moves, "DELETE FROM p WHERE id < 4");
+    assert_eq!(answer, "DELETE 3");
+    assert_eq!(stage.ok(0, "TABLE c"), ["20|4"]);
+}
+
+#[test]
 fn a_row_is_followed_to_its_new_key_when_another_has_taken_the_old_one() {
     let swap = "UPDATE c SET id = 8; INSERT INTO c VALUES (7, 2)";
     for (change, left) in [

@@ -58,6 +58,17 @@ impl<'t> Link<'t> {
         })
     }
 
+    /// Whether [`Datum::compare`] tells which of a child's values equal a parent's, as they are.
+    pub fn compares_plainly(self) -> bool {
+        let is_integer = |it: &SqlType| matches!(it, SqlType::Int2 | SqlType::Int4 | SqlType::Int8);
+        let is_text = |it: &SqlType| matches!(it, SqlType::Text | SqlType::Varchar(_));
+        self.types().all(|(child, parent)| {
+            is_integer(child) && is_integer(parent)
+                || is_text(child) && is_text(parent)
+                || child == parent && matches!(child, SqlType::Uuid | SqlType::Date)
+        })
+    }
+
     pub fn converts(self) -> bool {
         self.types()
             .any(|(child, parent)| are_converted(child, parent))

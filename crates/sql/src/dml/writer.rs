@@ -29,6 +29,7 @@ mod regions;
 mod replanning;
 mod replicated;
 mod settling;
+mod sweeps;
 mod unique;
 
 use entries::ordered_indexes;
@@ -87,6 +88,8 @@ pub struct Writer<'a> {
     in_turn: VecDeque<Pending>,
     /// For the first of those in turn.
     lookups: Option<lookups::Lookups>,
+    /// For all in turn.
+    swept: Option<sweeps::Swept>,
     /// During a batch of COPY: the checks of rows whose parents a later batch may bring.
     pub(super) orphans: Option<Backlog<Pending>>,
     /// Calls of AFTER triggers that are made one by one, because a series was too short.
@@ -166,6 +169,7 @@ impl<'a> Writer<'a> {
             earlier: Backlog::default(),
             in_turn: VecDeque::new(),
             lookups: None,
+            swept: None,
             orphans: None,
             calls_before_series: 0,
             deferred: Backlog::default(),

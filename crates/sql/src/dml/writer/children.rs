@@ -54,6 +54,14 @@ impl Writer<'_> {
             Some(_) => incoming.key.on_update,
             None => incoming.key.on_delete,
         };
+        let only_checks = matches!(
+            action,
+            ReferentialAction::NoAction | ReferentialAction::Restrict
+        );
+        let swept = match self.take_swept() {
+            Some(children) if children.is_empty() => return Ok(()),
+            children => children.filter(|_| !only_checks),
+        };
         // Without an index that search reads all children.
         if action == ReferentialAction::NoAction
             && incoming.path.residual.is_some()
@@ -61,7 +69,10 @@ impl Writer<'_> {
         {
             return Ok(());
         }
-        let children = self.children(incoming, &values).await?;
+        let children = match swept {
+            Some(children) => children,
+            None => self.children(incoming, &values).await?,
+        };
         if children.is_empty() {
             return Ok(());
         }
@@ -116,7 +127,7 @@ impl Writer<'_> {
 
     /// Whether a routine of this statement has dropped the child table. 55006 if one has changed it, or has made another table refer to
     /// the parent: the plan would miss rows there.
-    fn is_dropped(&self, parent: &Prepared, incoming: &Incoming) -> Result<bool> {
+    pub(super) fn is_dropped(&self, parent: &Prepared, incoming: &Incoming) -> Result<bool> {
         let planned = &self.ctx.catalog;
         let is_dropped = self.ctx.with_definitions(|defined| {
             let levels = planned.with_ancestors(&parent.table);
@@ -209,10 +220,16 @@ impl Writer<'_> {
         };
         self.ctx.note_scan(path);
         let mut cursor = path.open(values, self.ctx, None)?;
-        let mut keys = Vec::new();
+        let (mut keys, mut columns, mut row) = (Vec::new(), Vec::new(), Row::new());
+        if let Some(condition) = &path.condition {
+            condition.collect_columns(&mut columns);
+        }
         while let Some((key, value)) = cursor.next(&mut reader).await? {
             self.ctx.pace().await?;
-            if matches(path, &value, values, self.ctx)? {
+            // Without an index these are all rows of the table.
+            path.codec.decode_into(&mut row, &value, &columns)?;
+            let condition = path.condition.as_ref();
+            if condition.map_or(Ok(true), |it| it.holds(&row, values, self.ctx))? {
                 keys.push(key);
             }
         }

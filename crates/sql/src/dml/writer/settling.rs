@@ -8,6 +8,7 @@
 //! The order is kept. Each turn that searches has a snapshot that is newer than the locks of the rows that it is about.
 
 use super::firing::{SERIES_LEAST, SERIES_MOST};
+use super::sweeps::LEAST_PARENTS;
 use super::{Begun, Pending, Writer};
 use crate::access::Actor;
 use crate::catalog::descriptor::{ForeignKey, ReferentialAction};
@@ -144,8 +145,12 @@ impl<'a> Writer<'a> {
         if self.set.has_regions {
             Box::pin(self.settle_near()).await?;
         }
+        self.swept = None;
         if self.in_turn.iter().any(|it| self.searches(it)) {
             self.see_newest().await?;
+            if self.in_turn.len() >= LEAST_PARENTS {
+                self.swept = Box::pin(self.sweep()).await?;
+            }
         }
         // Checks between them would keep the calls from being a series.
         if self.in_turn.iter().filter(|it| is_trigger(it)).count() >= SERIES_LEAST
