@@ -108,9 +108,7 @@ pub fn plan(
                 declare_by_sources(planner, query, declared);
                 declare_selected(query, &table, (&columns, explicit), declared);
                 let mut analyzed = planner.query(query, declared)?;
-                if crate::query::in_order::leads_to_volatile_routine(analyzed.row_plans.bound())
-                    && planner.calls_may_see_writes()
-                {
+                if crate::query::in_order::leads_to_volatile_routine(analyzed.row_plans.bound()) {
                     analyzed.takes_turns = crate::query::in_order::can_take_turns(&analyzed.plan);
                     analyzed.turns = Some(usize::MAX);
                 }
