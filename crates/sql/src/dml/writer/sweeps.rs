@@ -5,8 +5,9 @@
 //!
 //! # Why its answers stay right during the turn
 //! The parents are locked, and the scan's snapshot is newer than those locks: no other transaction gives them a child. This one does
-//! not either, nor does it move a child, as long as no trigger fires and the turn's actions only delete rows or set NULLs in place. Children
-//! may go meanwhile, so an action looks at each again under its lock, and a check that would fail searches by itself.
+//! not either, nor does it move a child, as long as no trigger fires, no routine runs a statement, and the turn's actions only delete rows
+//! or set NULLs that change nothing else. Children may go meanwhile, so an action looks at each again under its lock, and a check that
+//! would fail searches by itself.
 
 use super::{Pending, Writer, values_at};
 use crate::catalog::descriptor::{ObjectId, ReferentialAction};
@@ -29,6 +30,8 @@ const MOST_KEY_BYTES: usize = 16 << 20;
 pub(super) struct Swept {
     /// The transaction's snapshot then.
     at: Timestamp,
+    /// And the number of its statements, among which are those of routines.
+    statements: u32,
     children: Children,
 }
 
@@ -56,13 +59,19 @@ impl Writer<'_> {
         if children.is_empty() {
             return Ok(None);
         }
-        let at = self.txn.read_timestamp()?;
-        Ok(Some(Swept { at, children }))
+        Ok(Some(Swept {
+            at: self.txn.read_timestamp()?,
+            statements: self.txn.statements(),
+            children,
+        }))
     }
 
     /// The children of the check at hand, if a scan has found them. Some may have gone since.
     pub(super) fn take_swept(&mut self) -> Option<Vec<Key>> {
-        let swept = self.swept.as_mut().filter(|_| self.events.is_empty())?;
+        let swept = self.swept.as_mut()?;
+        if !self.events.is_empty() || self.txn.statements() != swept.statements {
+            return None;
+        }
         let children = swept.children.remove(&self.in_turn.len())?;
         // An action notices that a child has got another key only if that happened after its snapshot.
         (children.is_empty() || self.txn.read_timestamp() == Ok(swept.at)).then_some(children)
@@ -147,7 +156,10 @@ fn may_move_children(incoming: &Incoming) -> bool {
     let child = &incoming.child;
     match incoming.key.on_delete {
         ReferentialAction::SetDefault => true,
-        ReferentialAction::SetNull => child.partition.is_some() || child.sharding.buckets() > 1,
+        ReferentialAction::SetNull => {
+            let is_computed = child.live_columns().any(|(_, it)| it.generated.is_some());
+            is_computed || child.partition.is_some() || child.sharding.buckets() > 1
+        }
         _ => false,
     }
 }
