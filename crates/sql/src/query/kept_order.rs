@@ -5,7 +5,7 @@
 //! subqueries, nor below a window. Above the last such step the rows are sorted again, if a LIMIT or the client takes them.
 
 use super::nested::contains_subquery;
-use super::row_order::{is_over_all_rows, with_sort_keys};
+use super::row_order::{is_total, with_sort_keys};
 use crate::walk::{Walk, WalkPlan};
 use datafusion::common::Result;
 use datafusion::common::tree_node::{Transformed, TransformedResult};
@@ -61,7 +61,7 @@ fn in_order(plan: LogicalPlan, sorts: &mut usize) -> Result<Transformed<LogicalP
 fn disturbs(step: &LogicalPlan) -> bool {
     match step {
         LogicalPlan::Join(_) => true,
-        LogicalPlan::Window(window) => window.window_expr.iter().all(is_over_all_rows),
+        LogicalPlan::Window(window) => window.window_expr.iter().all(is_total),
         LogicalPlan::Filter(filter) => contains_subquery(&filter.predicate),
         LogicalPlan::Projection(list) => list.expr.iter().any(contains_subquery),
         _ => false,

@@ -12,6 +12,7 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::Transformed;
 use datafusion::common::{Column, Result as DfResult};
 use datafusion::functions_window::row_number::{row_number, row_number_udwf};
+use datafusion::logical_expr::expr::WindowFunction;
 use datafusion::logical_expr::{
     Expr, ExprFunctionExt, Filter, Join, JoinType, Limit, LogicalPlan, LogicalPlanBuilder,
     Projection, Sort, SortExpr, SubqueryAlias, Window, WindowFunctionDefinition, WindowUDF,
@@ -29,6 +30,9 @@ const ORDERED: [&str; 6] = [
     "json_object_agg",
     "jsonb_object_agg",
 ];
+
+/// The common ones whose result does not.
+const TOTALS: [&str; 5] = ["avg", "count", "max", "min", "sum"];
 
 /// The other name of a `row_number` that gives places.
 const PLACE: &str = "place in order";
@@ -57,24 +61,30 @@ pub(super) fn shows_order(expr: &Expr) -> bool {
     }
 }
 
-/// Whether a window such as `row_number() OVER ()` shows the order in which its rows come.
+/// Whether a window such as `row_number() OVER ()` or `sum(a) OVER (ROWS 3 PRECEDING)` shows the order in which its rows come.
 pub(super) fn counts_rows_as_they_come(window: &Expr) -> bool {
-    matches!(window, Expr::WindowFunction(call)
-        if matches!(call.fun, WindowFunctionDefinition::WindowUDF(_))
-            && call.params.order_by.is_empty()
-            && call.params.partition_by.is_empty())
+    without_keys(window).is_some() && !is_total(window)
 }
 
-/// Whether a call such as `count(*) OVER ()` has no partitions and no order, so that its rows stay as they come.
-pub(super) fn is_over_all_rows(window: &Expr) -> bool {
+/// Whether a call such as `count(*) OVER ()` has one value for all rows, in whatever order they come.
+pub(super) fn is_total(window: &Expr) -> bool {
+    without_keys(window).is_some_and(|call| {
+        let frame = &call.params.window_frame;
+        matches!(call.fun, WindowFunctionDefinition::AggregateUDF(_))
+            && TOTALS.contains(&call.fun.name())
+            && frame.start_bound.is_unbounded()
+            && frame.end_bound.is_unbounded()
+    })
+}
+
+/// The call, if its window has no partitions and no order.
+fn without_keys(window: &Expr) -> Option<&WindowFunction> {
     match window {
-        Expr::Alias(alias) => is_over_all_rows(&alias.expr),
+        Expr::Alias(alias) => without_keys(&alias.expr),
         Expr::WindowFunction(call) => {
-            matches!(call.fun, WindowFunctionDefinition::AggregateUDF(_))
-                && call.params.order_by.is_empty()
-                && call.params.partition_by.is_empty()
+            (call.params.order_by.is_empty() && call.params.partition_by.is_empty()).then_some(call)
         }
-        _ => false,
+        _ => None,
     }
 }
 
@@ -173,7 +183,7 @@ fn carried(plan: &LogicalPlan, mark: Mark<'_>, reach: Reach) -> DfResult<Option<
             let numbered = is_sorted.then(|| with_number(plan.clone(), row_number(), name));
             return Ok(numbered.transpose()?.map(|it| (it, by_number(name))));
         }
-        (LogicalPlan::Window(window), _) if window.window_expr.iter().all(is_over_all_rows) => {
+        (LogicalPlan::Window(window), _) if window.window_expr.iter().all(is_total) => {
             carried(&window.input, mark, reach)?
         }
         (
