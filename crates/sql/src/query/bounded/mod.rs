@@ -51,6 +51,9 @@ const NARROW_BYTES: usize = 512;
 /// The first rows of an order are picked in memory if they are at most so many batches.
 const PICKED_BATCHES: usize = 4;
 
+/// An aggregate of more grouping sets gets smaller batches: it groups each once for each set, before it counts memory or pauses.
+const FEW_SETS: usize = 16;
+
 /// The rule.
 #[derive(Debug)]
 pub(crate) struct Bounded;
@@ -104,7 +107,12 @@ fn bounded(node: Plan, widths: &mut Widths) -> Result<Step> {
     };
     // These repeat a row of the left side for a whole batch of the right one.
     let repeats = node.is::<CrossJoinExec>() || node.is::<NestedLoopJoinExec>();
+    let sets = node.downcast_ref::<AggregateExec>();
+    let sets = sets.map_or(1, |it| it.group_expr().groups().len());
     let inputs = inputs.into_iter().enumerate().map(|(place, input)| {
+        if sets > FEW_SETS {
+            return input.below((batch_rows * FEW_SETS / sets).max(1), true);
+        }
         input.below(
             batch_rows,
             width.made > NARROW_BYTES || repeats && place == 1,
@@ -192,7 +200,10 @@ impl Passing for Batched {
         let cut = move |batch: RecordBatch| {
             let all = batch.num_rows();
             let starts = (0..all).step_by(rows);
-            stream::iter(starts.map(move |start| Ok(batch.slice(start, rows.min(all - start)))))
+            stream::iter(starts.map(move |start| {
+                crate::cancel::check().map_err(super::errors::external)?;
+                Ok(batch.slice(start, rows.min(all - start)))
+            }))
         };
         let pieces = batches.map_ok(cut).try_flatten();
         Ok(Box::pin(RecordBatchStreamAdapter::new(
