@@ -355,8 +355,16 @@ fn arguments_with_subqueries(node: &LogicalPlan) -> Vec<&Expr> {
         Expr::AggregateFunction(call) if call.params.filter.is_none() => &call.params.args[..],
         _ => &[],
     });
+    // The guards of other subqueries differ in a select list.
+    let is_per_row = |part: &Expr| {
+        Ok(match part {
+            Expr::ScalarSubquery(subquery) => !subquery.outer_ref_columns.is_empty(),
+            other => subquery_in(other).is_some(),
+        })
+    };
     let may_move = |it: &&Expr| {
         contains_subquery(it)
+            && matches!(it.exists(is_per_row), Ok(false))
             && !it.is_volatile()
             && !it.contains_outer()
             && !super::in_order::has_waiting_call(it)
