@@ -1,6 +1,7 @@
 //! Runs `slt/*.slt`, each on a fresh store in memory, through the session that the wire layer uses: once on one shard,
 //! once with the rows of every table, and each of its indexes, in a shard of their own, once with next to no memory for writes, once
-//! with parameters for literals, and once in DataFusion. The second and third take a share of the files ([`sim::share_of`]); `SLT=name` runs one file in all five.
+//! with parameters for literals, and once in DataFusion. The second and third take a share of the files ([`sim::share_of`]), and all but the first
+//! leave some slow ones to long runs; `SLT=name` runs one file in all five.
 //! `SLT_LOCALE=en_US` gives the database that locale: then only answers in the order of texts, and plans of LIKE, should differ.
 
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use sql::session::Session;
 use sqllogictest::{AsyncDB, DBOutput, DefaultColumnType, Runner};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 use types::{Datum, Error, Row, key};
 
 type Answer = Result<DBOutput<DefaultColumnType>, Error>;
@@ -120,6 +122,9 @@ pub async fn with_locale(instance: &Arc<Instance>, locale: &str) -> Result<(), E
     client.answer(&create).await.map(drop)
 }
 
+/// A file that takes longer is named, for the search for what makes the tests slow.
+const SLOW_FILE: Duration = Duration::from_secs(10);
+
 /// Tables and indexes that get shards of their own: as many as most files make.
 const SPLIT_TABLES: u32 = 24;
 const SPLIT_INDEXES: u16 = 3;
@@ -151,7 +156,7 @@ async fn features_in_datafusion() {
     run_files(Layout::DataFusion).await;
 }
 
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 enum Layout {
     OneShard,
     ManyShards,
@@ -164,11 +169,34 @@ impl Layout {
     /// By a file's name, so that new files change nothing for others. Those about large amounts always spill.
     fn takes(self, file: &Path) -> bool {
         let name = file.file_name().unwrap_or_default().as_encoded_bytes();
+        if self.slow_files().iter().any(|it| file.ends_with(it)) {
+            return sim::share_of(4) == 4;
+        }
         let lot = name.iter().map(|it| u64::from(*it)).sum::<u64>() + self as u64;
         match self {
             Layout::OneShard | Layout::Lifted | Layout::DataFusion => true,
             Layout::Spilling if name.starts_with(b"large_") => true,
             Layout::ManyShards | Layout::Spilling => lot % 4 < sim::share_of(4),
+        }
+    }
+
+    /// Files that take ten seconds or more, and that it changes little: only long runs have them.
+    fn slow_files(self) -> &'static [&'static str] {
+        match self {
+            Layout::OneShard => &[],
+            Layout::ManyShards => &["large_operands.slt", "vector_indexes.slt"],
+            Layout::Spilling => &["joins_of_pairs.slt", "large_operands.slt"],
+            Layout::Lifted => &[
+                "acting_calls.slt",
+                "aggregates_over_windows.slt",
+                "inverted_indexes.slt",
+                "joins_of_pairs.slt",
+                "joins_on_disk.slt",
+                "large_operands.slt",
+                "large_rewrites.slt",
+                "large_tables.slt",
+            ],
+            Layout::DataFusion => &["admission.slt", "catalog_renewal.slt", "vector_indexes.slt"],
         }
     }
 
@@ -208,8 +236,16 @@ async fn run_files(layout: Layout) {
     files.retain(|path| only.is_some() || layout.takes(path));
     let mut failures = Vec::new();
     for file in files {
+        let began = Instant::now();
         if let Err(failure) = run_file(&file, layout).await {
             failures.push(format!("{}: {failure}", file.display()));
+        }
+        if began.elapsed() > SLOW_FILE {
+            eprintln!(
+                "{layout:?}: {} took {:.0?}",
+                file.display(),
+                began.elapsed()
+            );
         }
     }
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
