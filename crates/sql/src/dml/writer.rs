@@ -11,6 +11,7 @@
 //! a row is changed only under its key's lock.
 
 pub mod ahead;
+mod child_scans;
 mod children;
 mod early;
 mod entries;
@@ -29,7 +30,6 @@ mod regions;
 mod replanning;
 mod replicated;
 mod settling;
-mod sweeps;
 mod unique;
 
 use entries::ordered_indexes;
@@ -89,7 +89,7 @@ pub struct Writer<'a> {
     /// For the first of those in turn.
     lookups: Option<lookups::Lookups>,
     /// For all in turn.
-    swept: Option<sweeps::Swept>,
+    scanned: Option<child_scans::Scanned>,
     /// During a batch of COPY: the checks of rows whose parents a later batch may bring.
     pub(super) orphans: Option<Backlog<Pending>>,
     /// Calls of AFTER triggers that are made one by one, because a series was too short.
@@ -169,7 +169,7 @@ impl<'a> Writer<'a> {
             earlier: Backlog::default(),
             in_turn: VecDeque::new(),
             lookups: None,
-            swept: None,
+            scanned: None,
             orphans: None,
             calls_before_series: 0,
             deferred: Backlog::default(),

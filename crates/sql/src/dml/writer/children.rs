@@ -58,7 +58,7 @@ impl Writer<'_> {
             action,
             ReferentialAction::NoAction | ReferentialAction::Restrict
         );
-        let swept = match self.take_swept() {
+        let scanned = match self.take_scanned() {
             Some(children) if children.is_empty() => return Ok(()),
             children => children.filter(|_| !only_checks),
         };
@@ -69,7 +69,7 @@ impl Writer<'_> {
         {
             return Ok(());
         }
-        let children = match swept {
+        let children = match scanned {
             Some(children) => children,
             None => self.children(incoming, &values).await?,
         };

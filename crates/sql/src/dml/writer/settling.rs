@@ -7,8 +7,8 @@
 //! ```
 //! The order is kept. Each turn that searches has a snapshot that is newer than the locks of the rows that it is about.
 
+use super::child_scans::LEAST_PARENTS;
 use super::firing::{SERIES_LEAST, SERIES_MOST};
-use super::sweeps::LEAST_PARENTS;
 use super::{Begun, Pending, Writer};
 use crate::access::Actor;
 use crate::catalog::descriptor::{ForeignKey, ReferentialAction};
@@ -145,11 +145,11 @@ impl<'a> Writer<'a> {
         if self.set.has_regions {
             Box::pin(self.settle_near()).await?;
         }
-        self.swept = None;
+        self.scanned = None;
         if self.in_turn.iter().any(|it| self.searches(it)) {
             self.see_newest().await?;
             if self.in_turn.len() >= LEAST_PARENTS {
-                self.swept = Box::pin(self.sweep()).await?;
+                self.scanned = Box::pin(self.scan_for_turn()).await?;
             }
         }
         // Checks between them would keep the calls from being a series.

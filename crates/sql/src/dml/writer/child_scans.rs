@@ -27,7 +27,7 @@ pub(super) const LEAST_PARENTS: usize = 3;
 const MOST_KEY_BYTES: usize = 16 << 20;
 
 /// What the scans of a turn have found.
-pub(super) struct Swept {
+pub(super) struct Scanned {
     /// The transaction's snapshot then.
     at: Timestamp,
     /// And the number of its statements, among which are those of routines.
@@ -43,7 +43,7 @@ type Parent = (Row, usize);
 
 impl Writer<'_> {
     /// For the checks that are in turn, none of which has begun.
-    pub(super) async fn sweep(&mut self) -> Result<Option<Swept>> {
+    pub(super) async fn scan_for_turn(&mut self) -> Result<Option<Scanned>> {
         if self.set.has_regions || !self.events.is_empty() {
             return Ok(None);
         }
@@ -59,7 +59,7 @@ impl Writer<'_> {
         if children.is_empty() {
             return Ok(None);
         }
-        Ok(Some(Swept {
+        Ok(Some(Scanned {
             at: self.txn.read_timestamp()?,
             statements: self.txn.statements(),
             children,
@@ -67,14 +67,14 @@ impl Writer<'_> {
     }
 
     /// The children of the check at hand, if a scan has found them. Some may have gone since.
-    pub(super) fn take_swept(&mut self) -> Option<Vec<Key>> {
-        let swept = self.swept.as_mut()?;
-        if !self.events.is_empty() || self.txn.statements() != swept.statements {
+    pub(super) fn take_scanned(&mut self) -> Option<Vec<Key>> {
+        let scanned = self.scanned.as_mut()?;
+        if !self.events.is_empty() || self.txn.statements() != scanned.statements {
             return None;
         }
-        let children = swept.children.remove(&self.in_turn.len())?;
+        let children = scanned.children.remove(&self.in_turn.len())?;
         // An action notices that a child has got another key only if that happened after its snapshot.
-        (children.is_empty() || self.txn.read_timestamp() == Ok(swept.at)).then_some(children)
+        (children.is_empty() || self.txn.read_timestamp() == Ok(scanned.at)).then_some(children)
     }
 
     /// By their table and the number of the foreign key. None if the turn may give a row a child, or move one.
