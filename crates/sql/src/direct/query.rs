@@ -410,26 +410,8 @@ fn fold_lists(steps: &mut Cow<'_, [Step]>, params: &[Datum], ctx: &StatementCont
 /// A row by position with only these columns read; the others are NULL.
 pub fn decode_wanted(codec: &TableCodec, value: &[u8], wanted: &[usize]) -> Result<Row> {
     let mut row = Row::new();
-    decode_into(codec, value, wanted, &mut row)?;
+    codec.decode_into(&mut row, value, wanted)?;
     Ok(row)
-}
-
-/// The same into a row that is empty, or was last filled with the same columns.
-#[inline]
-pub fn decode_into(
-    codec: &TableCodec,
-    value: &[u8],
-    wanted: &[usize],
-    row: &mut Row,
-) -> Result<()> {
-    let (view, columns) = (codec.view(value)?, codec.table().columns.len());
-    if row.len() != columns {
-        *row = vec![Datum::Null; columns];
-    }
-    for position in wanted {
-        row[*position] = codec.column(&view, *position)?;
-    }
-    Ok(())
 }
 
 /// Whether a stored row meets the path's whole condition.

@@ -122,12 +122,9 @@ pub(super) async fn are_in_place(
     ) else {
         return Ok(false);
     };
-    let (mut row, mut wanted) = (vec![Datum::Null; codec.table().columns.len()], Vec::new());
+    let (mut row, mut wanted) = (Vec::new(), Vec::new());
     let mut is_in_place = |key: &[u8], stored: &[u8]| -> Result<bool> {
-        let columns = codec.view(stored)?;
-        for position in &primary.columns {
-            row[*position] = codec.column(&columns, *position)?;
-        }
+        codec.decode_into(&mut row, stored, &primary.columns)?;
         wanted.clear();
         keyed.put_row_key(&row, &mut wanted);
         Ok(wanted[size_of::<u32>()..] == key[size_of::<u32>()..])

@@ -24,7 +24,7 @@
 //! take these ways one after the other: `partition::job`.
 //!
 //! A constraint is there for all writers in the same way, as NOT VALID ones are, and the job looks at the rows from before. A
-//! page of them and the rows that they refer to are read at one snapshot: what is missing then, is missing.
+//! batch of them and the rows that they refer to are read at one snapshot: what is missing then, is missing.
 //!
 //! # Who waits for whom
 //! Writers wait for one page. The job does not wait for a row or an entry while it holds others: what is locked comes later, when

@@ -5,7 +5,7 @@ use crate::context::{ReadView, StatementContext};
 use crate::direct::access::AccessPath;
 use crate::direct::convert;
 use crate::direct::cursor::Reader;
-use crate::direct::query::{decode_into, matches};
+use crate::direct::query::matches;
 use crate::direct::rivals::{Paths, Wanted};
 use crate::direct::sets::ROWS_BEFORE_FOLDING;
 use crate::dml::images::Changed;
@@ -304,7 +304,7 @@ impl Change {
             if let Some((key, value)) = &next {
                 ctx.pace().await?;
                 if let Some(residual) = &path.residual {
-                    decode_into(&path.codec, value, wanted, &mut row)?;
+                    path.codec.decode_into(&mut row, value, wanted)?;
                     if !residual.holds(&row, params, ctx)? {
                         removed += 1;
                         continue;
