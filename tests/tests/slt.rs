@@ -170,7 +170,7 @@ impl Layout {
     fn takes(self, file: &Path) -> bool {
         let name = file.file_name().unwrap_or_default().as_encoded_bytes();
         if self.slow_files().iter().any(|it| file.ends_with(it)) {
-            return sim::share_of(4) == 4;
+            return sim::is_long_run();
         }
         let lot = name.iter().map(|it| u64::from(*it)).sum::<u64>() + self as u64;
         match self {

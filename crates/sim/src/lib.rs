@@ -41,10 +41,15 @@ pub fn run(seed: u64) -> Result<Report, Violation> {
     one_node::run(seed, one_node::DEFAULT_STEPS)
 }
 
-/// How many of its seeds or rounds a long test takes: all if `LONG_TESTS` is set, as `.ci/nightly` does, and else a quarter.
+/// Whether `LONG_TESTS` is set, as by `.ci/nightly`.
+pub fn is_long_run() -> bool {
+    std::env::var_os("LONG_TESTS").is_some()
+}
+
+/// How many of its seeds or rounds a long test takes: all in a long run, and else a quarter.
 pub fn share_of(all: u64) -> u64 {
-    match std::env::var_os("LONG_TESTS") {
-        Some(_) => all,
-        None => all.div_ceil(4),
+    match is_long_run() {
+        true => all,
+        false => all.div_ceil(4),
     }
 }
