@@ -179,6 +179,15 @@ impl Binder<'_> {
                 key.expr = same;
             }
         }
+        // And the same subquery, although no two bound ones are equal.
+        for (key, item) in order_by.iter_mut().zip(call.order_by) {
+            let mut written = call.arguments.iter().zip(&arguments);
+            if call.distinct
+                && let Some((_, same)) = written.find(|(it, _)| ***it == item.expr)
+            {
+                key.expr = same.clone().ordered(texts).expr;
+            }
+        }
         let shown = |sort: &Sort| {
             arguments
                 .iter()
