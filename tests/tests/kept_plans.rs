@@ -11,7 +11,13 @@ const OBJECTS: &str = "CREATE SCHEMA front; CREATE ROLE reader;
     CREATE FUNCTION f(bigint) RETURNS text LANGUAGE sql AS $$SELECT 'long'$$;
     CREATE FUNCTION skip() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
     CREATE FUNCTION counted() RETURNS text LANGUAGE plpgsql AS
-        'DECLARE x t.v%TYPE := 1.5; BEGIN RETURN f(1) || x + (SELECT count(*) FROM t); END'";
+        'DECLARE x t.v%TYPE := 1.5; BEGIN RETURN f(1) || x + (SELECT count(*) FROM t); END';
+    CREATE TABLE noted (v int); INSERT INTO noted VALUES (1); CREATE TABLE notes (note text);
+    CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS
+        'BEGIN INSERT INTO notes SELECT f(1) || to_json(n) FROM n; RETURN NULL; END';
+    CREATE TRIGGER note AFTER UPDATE ON noted REFERENCING NEW TABLE n EXECUTE FUNCTION note()";
+
+const NOTED: &str = "UPDATE noted SET v = 2; SELECT note FROM notes";
 
 /// A statement, and a definition that changes its answer.
 #[rustfmt::skip]
@@ -31,6 +37,10 @@ const CHANGES: &[(&str, &str)] = &[
     ("SELECT counted()", "CREATE FUNCTION f(int) RETURNS text RETURN 'short'"),
     ("SELECT counted()", "ALTER TABLE t ALTER v TYPE numeric"),
     ("SELECT counted()", "CREATE TABLE front.t (v int)"),
+    (NOTED, "CREATE FUNCTION f(int) RETURNS text RETURN 'short'"),
+    (NOTED, "ALTER TABLE noted ADD more int"),
+    (NOTED, "CREATE OR REPLACE TRIGGER note AFTER UPDATE ON noted REFERENCING OLD TABLE n NEW TABLE m EXECUTE FUNCTION note()"),
+    (NOTED, "CREATE TABLE front.notes (note varchar(3))"),
     ("SELECT json_populate_record(NULL::t, '{}')::text", "ALTER TABLE t ADD more int"),
     ("SELECT enum_range(NULL::mood)::text", "ALTER TYPE mood ADD VALUE 'glad'"),
     ("SELECT nextval('s') < 100", "CREATE SEQUENCE front.s START 100"),
@@ -76,7 +86,7 @@ async fn a_kept_plan_answers_as_a_new_one() {
 #[tokio::test]
 async fn a_new_tenant_costs_others_no_plans() {
     const WORK: &str = "SELECT v FROM t WHERE id = 1; SELECT f(id) FROM w JOIN p USING (id);
-        UPDATE t SET v = 1 WHERE id = 1; SELECT counted()";
+        UPDATE t SET v = 1 WHERE id = 1; UPDATE noted SET v = 1; SELECT counted()";
     let world = World::new().await;
     let (mut keeper, mut definer) = world.clients().await;
     definer.ok(OBJECTS).await;

@@ -5,6 +5,7 @@ use super::machine::Machine;
 use super::row_types::Copies;
 use super::statements::Plans;
 use crate::access::{Actor, Privileges};
+use crate::catalog::descriptor::Table;
 use crate::catalog::editions::Edition;
 use crate::catalog::routines::Language;
 use crate::query::domains::DomainRules;
@@ -49,6 +50,8 @@ pub(super) struct Compiled {
     signature: String,
     /// That of the catalog when it was compiled.
     pub edition: Edition,
+    /// Of a trigger: its table in that edition.
+    table: Option<Arc<Table>>,
 }
 
 /// A step's line and name.
@@ -112,7 +115,7 @@ impl Frame<'_> {
             }
             let entered = Entered::new(session, &callee, firing.is_some())?;
             let session = &mut *entered.session;
-            let code = session.compiled(&callee, firing.as_ref().map_or(0, |it| it.trigger.oid))?;
+            let code = session.compiled(&callee, firing.as_ref())?;
             session.routines.stack.push((Arc::clone(&code), (0, "")));
             if let Some(firing) = firing.as_ref().filter(|it| !it.series.is_empty()) {
                 let done = Box::pin(session.run_series(&code, firing)).await?;
@@ -186,6 +189,7 @@ impl Compiled {
             plans: self.plans.iter().map(|_| Plans::default()).collect(),
             signature: self.signature.clone(),
             edition: self.edition,
+            table: self.table.clone(),
         }
     }
 
@@ -203,16 +207,23 @@ impl Compiled {
 }
 
 impl Session {
-    fn compiled(&mut self, callee: &Arc<Callee>, trigger: u32) -> Result<Arc<Compiled>> {
+    fn compiled(&mut self, callee: &Arc<Callee>, firing: Option<&Firing>) -> Result<Arc<Compiled>> {
         let edition = self.basis().edition;
         if self.routines.edition != edition {
             let catalog = self.catalog();
-            (self.routines.compiled).retain(|(routine, trigger), _| {
-                *trigger == 0 && catalog.routine(*routine).is_some()
+            let is_unchanged = |old: &Arc<Table>| {
+                catalog
+                    .table(old.oid)
+                    .is_some_and(|it| Arc::ptr_eq(it, old))
+            };
+            (self.routines.compiled).retain(|(routine, trigger), variants| {
+                variants.retain(|it| *trigger == 0 || it.table.as_ref().is_some_and(is_unchanged));
+                !variants.is_empty() && catalog.routine(*routine).is_some()
             });
             self.routines.bodies.keep_those_of(&catalog);
             self.routines.edition = edition;
         }
+        let trigger = firing.map_or(0, |it| it.trigger.oid);
         let (routine, key) = (&callee.routine, (callee.routine.oid, trigger));
         let fits = |it: &Compiled| {
             Arc::ptr_eq(&it.callee.routine, routine)
@@ -255,6 +266,7 @@ impl Session {
             domains: domains.into(),
             plans,
             edition,
+            table: firing.and_then(|it| catalog.table(it.relation).cloned()),
             instructions,
             program,
             signature: if is_anonymous {

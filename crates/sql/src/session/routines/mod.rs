@@ -57,7 +57,7 @@ pub(super) struct Routines {
     /// While the innermost one runs in a view: the queue of the statement that has the transaction, if that is lent and may write.
     lender: Option<Arc<CallQueue>>,
     pub events: events::Events,
-    /// By routine and trigger. Those of triggers are dropped with their edition of the catalog; others pass their plans on.
+    /// By routine and trigger. They pass their plans on to later editions of the catalog; those of triggers only while their table is unchanged.
     compiled: FxHashMap<(ObjectId, ObjectId), Vec<Arc<Compiled>>>,
     edition: Edition,
     bodies: bodies::Bodies,
