@@ -436,6 +436,7 @@ impl TableCodec {
     }
 
     /// Gives `row` a place for each column, and fills those at `positions`. The others stay as they are, or NULL.
+    #[inline]
     pub fn decode_into(&self, row: &mut Row, bytes: &[u8], positions: &[usize]) -> Result<()> {
         let view = self.view(bytes)?;
         row.resize(self.table.columns.len(), Datum::Null);
@@ -527,6 +528,18 @@ impl TableCodec {
         let prefixes = self.prefixes(access, |position| self.value_in(access, equal, position));
         let range = |prefix: &Prefix| self.range_behind(prefix, access, equal, lower, upper);
         prefixes.iter().map(range).collect()
+    }
+
+    /// The one of the [`TableCodec::ranges`] that lies in the bucket of `key`.
+    pub fn range_beside(
+        &self,
+        key: &[u8],
+        access: Access,
+        equal: &[Datum],
+        [lower, upper]: [Bound<&Datum>; 2],
+    ) -> Span {
+        let prefix = &key[..key.len() - self.behind_prefix(key).len()];
+        self.range_behind(prefix, access, equal, lower, upper)
     }
 
     fn range_behind(

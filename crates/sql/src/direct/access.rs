@@ -458,7 +458,7 @@ impl AccessPath {
                     } else {
                         &[Bound::Unbounded, Bound::Unbounded]
                     };
-                    self.push_range(&mut cursor, &values, ends, ctx);
+                    self.push_range(&mut cursor, &values, ends, params, ctx);
                     if let Some(leaves) = leaves {
                         leaves.spread(&mut cursor, values.get(equal.len()));
                     }
@@ -468,7 +468,7 @@ impl AccessPath {
                 if let Some(values) = evaluate_equal(columns, equal, params, ctx)?
                     && let Some(ends) = ends_of(equal.len())?
                 {
-                    self.push_range(&mut cursor, &values, &ends, ctx);
+                    self.push_range(&mut cursor, &values, &ends, params, ctx);
                 }
             }
         }
@@ -481,6 +481,7 @@ impl AccessPath {
         cursor: &mut Cursor,
         values: &[Datum],
         ends: &Ends,
+        params: &[Datum],
         ctx: &StatementContext,
     ) {
         if let [Bound::Unbounded, Bound::Unbounded] = ends
@@ -489,7 +490,8 @@ impl AccessPath {
             return cursor.push(target);
         }
         let [low, high] = ends.each_ref().map(Bound::as_ref);
-        let spans = self.codec.ranges(self.access, values, low, high);
+        let mut spans = self.codec.ranges(self.access, values, low, high);
+        self.cut_ties(&mut spans, values, params, ctx);
         if self.merged && spans.len() > 1 {
             cursor.push(Target::Merged(spans));
         } else {

@@ -249,7 +249,10 @@ impl Taken<'_> {
 }
 
 /// The lower and the upper bound that a term gives a column, if it says no more than that.
-fn bounds_on(term: &Scalar, column: (usize, TextOrder)) -> Option<[Option<KeyBound>; 2]> {
+pub(super) fn bounds_on(
+    term: &Scalar,
+    column: (usize, TextOrder),
+) -> Option<[Option<KeyBound>; 2]> {
     let bound = |value: &Scalar, inclusive| {
         Some(KeyBound {
             value: value.clone(),
