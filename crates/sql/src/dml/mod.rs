@@ -270,6 +270,10 @@ impl DmlPlan {
         if self.pruned.is_some() && ctx.parts.is_none() {
             writer.first_locks = Some(writer.txn.locks_asked());
         }
+        if self.target.has_generated() {
+            let set = self.events().into_iter().flat_map(|(_, columns)| columns);
+            writer.set_by_statement = Some((Arc::clone(&self.target.table), set.collect()));
+        }
         if !self.target.triggers.is_empty() || self.target.routing.is_some() {
             for (event, columns) in self.events() {
                 let target = match event {

@@ -56,6 +56,8 @@ pub struct Prepared {
     /// By position.
     pub defaults: Vec<ColumnDefault>,
     generated: Vec<(usize, Assigned)>,
+    /// For each of those, the positions that it reads.
+    generated_from: Vec<Vec<usize>>,
     domains: Vec<(usize, crate::query::domains::DomainRules)>,
     not_null: Vec<usize>,
     checks: Vec<(String, Scalar)>,
@@ -254,6 +256,11 @@ impl Prepared {
                 .map(|(position, _)| position)
                 .collect(),
             defaults,
+            generated_from: Vec::from_iter(generated.iter().map(|(_, value)| {
+                let mut reads = Vec::new();
+                value.scalar().collect_columns(&mut reads);
+                reads
+            })),
             generated,
             domains,
             not_null,
@@ -308,6 +315,21 @@ impl Prepared {
         Ok(())
     }
 
+    pub fn has_generated(&self) -> bool {
+        !self.generated.is_empty()
+    }
+
+    /// The generated columns that an UPDATE of the columns `set` may change. As in PostgreSQL, with a BEFORE trigger those are all.
+    pub fn generated_after<'a>(
+        &'a self,
+        set: &'a [usize],
+    ) -> impl Iterator<Item = &'a (usize, Assigned)> {
+        let is_any_set = self.triggers.iter().any(|it| it.is_before_row_update());
+        let all = self.generated.iter().zip(&self.generated_from);
+        all.filter(move |(_, reads)| is_any_set || reads.iter().any(|at| set.contains(at)))
+            .map(|(column, _)| column)
+    }
+
     /// Computes generated columns, then looks at NOT NULL and CHECK constraints.
     pub fn complete(&self, row: &mut Row, ctx: &StatementContext) -> Result<()> {
         self.complete_change(None, row, ctx)
@@ -321,6 +343,29 @@ impl Prepared {
         ctx: &StatementContext,
     ) -> Result<()> {
         self.generate(row, ctx)?;
+        self.check(old, row, ctx)
+    }
+
+    /// The same for an UPDATE of the columns `set`: stored columns that are generated from others stay as they are.
+    pub fn complete_update(
+        &self,
+        old: &Row,
+        set: &[usize],
+        row: &mut Row,
+        ctx: &StatementContext,
+    ) -> Result<()> {
+        let mut due = self.generated_after(set).peekable();
+        for (position, value) in &self.generated {
+            let is_due = due.next_if(|it| it.0 == *position).is_some();
+            row[*position] = match is_due || self.table.columns[*position].is_virtual {
+                true => value.eval(row, &[], ctx)?,
+                false => old[*position].clone(),
+            };
+        }
+        self.check(Some(old), row, ctx)
+    }
+
+    fn check(&self, old: Option<&Row>, row: &Row, ctx: &StatementContext) -> Result<()> {
         for (position, rules) in &self.domains {
             if old.is_none_or(|old| old[*position] != row[*position]) {
                 rules.check(&row[*position], ctx)?;

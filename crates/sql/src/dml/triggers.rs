@@ -108,17 +108,20 @@ impl PreparedTrigger {
         })
     }
 
+    pub fn is_before_row_update(&self) -> bool {
+        let trigger = &self.trigger;
+        trigger.timing == Timing::Before
+            && trigger.for_each_row
+            && trigger.events.contains(&Event::Update)
+    }
+
     /// Whether it may give a column of a row that is updated another value.
     pub fn may_set(&self, column: &str) -> bool {
-        let trigger = &self.trigger;
-        if trigger.timing != Timing::Before
-            || !trigger.for_each_row
-            || !trigger.events.contains(&Event::Update)
-        {
+        if !self.is_before_row_update() {
             return false;
         }
         let Function::Routine(callee) = &self.function else {
-            return trigger.arguments.iter().any(|it| it == column);
+            return self.trigger.arguments.iter().any(|it| it == column);
         };
         let fields = self.fields_set.get_or_init(|| {
             let program = crate::routines::program(&callee.routine).ok()?;

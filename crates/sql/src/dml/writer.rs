@@ -109,6 +109,8 @@ pub struct Writer<'a> {
     entered: BTreeSet<ObjectId>,
     /// While the action of a foreign key updates a table: the columns that it sets there.
     set_by_action: Option<(Arc<Table>, Vec<usize>)>,
+    /// The same for the statement's own target, if that has generated columns.
+    pub(super) set_by_statement: Option<(Arc<Table>, Vec<usize>)>,
     /// They may not have been locked when the statement began: how many locks had been asked for then.
     pub(super) first_locks: Option<usize>,
     /// Its changes of replicated tables are writes of this cluster, and not what states say already.
@@ -135,12 +137,15 @@ pub fn same_values(a: &[Datum], b: &[Datum], positions: &[usize]) -> bool {
 }
 
 /// Whether a value is written differently, though it may be equal: by `citext`, a nondeterministic collation, as `1.0` is to `1.00`,
-/// or as a day is to 24 hours.
+/// `0` to `-0`, or a day to 24 hours.
 fn is_respelled(a: &Datum, b: &Datum) -> bool {
     let in_part = |a: &[Datum], b: &[Datum]| a.iter().zip(b).any(|(a, b)| is_respelled(a, b));
     match (a, b) {
         (Datum::Packed(a), Datum::Packed(b)) => a.bytes != b.bytes,
         (Datum::Numeric(a), Datum::Numeric(b)) => a.scale() != b.scale(),
+        (Datum::Float4(a), Datum::Float4(b)) => *a == 0.0 && a.to_bits() != b.to_bits(),
+        (Datum::Float8(a), Datum::Float8(b)) => *a == 0.0 && a.to_bits() != b.to_bits(),
+        (Datum::Jsonb(a), Datum::Jsonb(b)) => a.to_string() != b.to_string(),
         (Datum::Interval(a), Datum::Interval(b)) => (a.months, a.days) != (b.months, b.days),
         (Datum::Array(a), Datum::Array(b)) => in_part(&a.elements, &b.elements),
         (Datum::Record(a), Datum::Record(b)) => in_part(&a.values, &b.values),
@@ -177,6 +182,7 @@ impl<'a> Writer<'a> {
             claims: Default::default(),
             entered: BTreeSet::new(),
             set_by_action: None,
+            set_by_statement: None,
             first_locks: None,
             load_keys: LoadKeys::RowIds,
             failed_row: None,
@@ -225,7 +231,13 @@ impl<'a> Writer<'a> {
         if self.has_calls_to_settle(prepared) {
             Box::pin(self.settle_calls(prepared, Some((key, old)), Some(&new))).await?;
         }
-        prepared.complete_change(Some(old), &mut new, self.ctx)?;
+        match (self.set_by_action.as_ref()).or(self.set_by_statement.as_ref()) {
+            Some((table, set)) if prepared.has_generated() => {
+                let set = prepared.table.positions_of(table, set);
+                prepared.complete_update(old, &set, &mut new, self.ctx)?;
+            }
+            _ => prepared.complete_change(Some(old), &mut new, self.ctx)?,
+        }
         let (table, codec) = (&prepared.table, &prepared.codec);
         let primary = table.primary_key.as_ref();
         if primary.is_none() {
@@ -281,6 +293,7 @@ impl<'a> Writer<'a> {
         if prepared.states.is_some() {
             Box::pin(self.change_state(prepared, Some(old), Some(&new))).await?;
         }
+        let checks = self.pending.len();
         for (number, incoming) in prepared.incoming.iter().enumerate() {
             let columns = &incoming.key.referenced_columns;
             if !same_values(old, &new, columns)
@@ -298,7 +311,7 @@ impl<'a> Writer<'a> {
         // After the actions: one of them may mend a row that refers to itself.
         self.queue_children(prepared, Some((old, place)), &new, &new_key);
         if !self.events.is_empty() {
-            Box::pin(self.after_row(prepared, Some(old), Some(&new))).await?;
+            Box::pin(self.after_checks(checks, prepared, Some(old), Some(&new))).await?;
         }
         self.settle_early().await?;
         Ok((new_key, new))
@@ -338,6 +351,7 @@ impl<'a> Writer<'a> {
         if prepared.states.is_some() {
             Box::pin(self.change_state(prepared, Some(old), None)).await?;
         }
+        let checks = self.pending.len();
         for (number, incoming) in prepared.incoming.iter().enumerate() {
             self.pending.push_back(Pending::Parent {
                 table: prepared.table.oid,
@@ -349,7 +363,7 @@ impl<'a> Writer<'a> {
             });
         }
         if !self.events.is_empty() {
-            Box::pin(self.after_row(prepared, Some(old), None)).await?;
+            Box::pin(self.after_checks(checks, prepared, Some(old), None)).await?;
         }
         self.settle_early().await
     }

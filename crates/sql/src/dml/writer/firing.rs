@@ -21,6 +21,9 @@ use types::{Array, Datum, Error, Result, Row, SqlState, SqlType};
 pub(super) const SERIES_LEAST: usize = 16;
 pub(super) const SERIES_MOST: usize = 256;
 
+/// In PostgreSQL the checks and actions of foreign keys are triggers whose names begin so, and a row's triggers fire by name.
+const FOREIGN_KEY_TRIGGERS: &str = "RI_ConstraintTrigger_";
+
 /// One kind of change of one table within a statement.
 pub struct Begun {
     table: ObjectId,
@@ -133,6 +136,7 @@ impl Writer<'_> {
         is_leaf: bool,
     ) -> Result<()> {
         let is_replica = self.ctx.is_replica();
+        let columns = &with_generated(prepared, columns.to_vec());
         let concerned = prepared
             .triggers
             .iter()
@@ -182,6 +186,7 @@ impl Writer<'_> {
         // What has begun is for all columns that the statement and its actions set.
         let action = self.set_by_action.as_ref();
         let set = action.map(|(table, set)| prepared.table.positions_of(table, set));
+        let set = set.map(|set| with_generated(prepared, set));
         let is_replica = self.ctx.is_replica();
         let begun = self.begun(prepared.table.oid, event);
         let Some(begun) = begun.filter(|_| prepared.routing.is_none()) else {
@@ -307,6 +312,24 @@ impl Writer<'_> {
             }
         }
         Ok(false)
+    }
+
+    /// [`Writer::after_row`] of a row for which foreign keys have queued what is pending from the place `checks` on.
+    pub(super) async fn after_checks(
+        &mut self,
+        checks: usize,
+        prepared: &Prepared,
+        old: Option<&Row>,
+        new: Option<&Row>,
+    ) -> Result<()> {
+        self.after_row(prepared, old, new).await?;
+        self.pending.make_contiguous()[checks..].sort_by_key(|it| match it {
+            Pending::Trigger { trigger, .. } => {
+                *prepared.triggers[*trigger].trigger.name >= *FOREIGN_KEY_TRIGGERS
+            }
+            _ => true,
+        });
+        Ok(())
     }
 
     /// Queues the AFTER ROW triggers of a row that was written.
@@ -478,6 +501,13 @@ impl Writer<'_> {
             _ => Ok(()),
         }
     }
+}
+
+/// The columns that count for UPDATE OF if these are set.
+fn with_generated(prepared: &Prepared, mut set: Vec<usize>) -> Vec<usize> {
+    let generated = Vec::from_iter(prepared.generated_after(&set).map(|it| it.0));
+    set.extend(generated);
+    set
 }
 
 fn already_modified(updates: bool) -> Error {

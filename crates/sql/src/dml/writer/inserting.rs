@@ -85,9 +85,10 @@ impl Writer<'_> {
         if prepared.states.is_some() {
             Box::pin(self.change_state(prepared, None, Some(&row))).await?;
         }
+        let checks = self.pending.len();
         self.queue_children(prepared, None, &row, &key);
         if !self.events.is_empty() {
-            Box::pin(self.after_row(prepared, None, Some(&row))).await?;
+            Box::pin(self.after_checks(checks, prepared, None, Some(&row))).await?;
         }
 
         self.settle_early().await?;
