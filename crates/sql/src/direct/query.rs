@@ -84,13 +84,17 @@ impl DirectQuery {
         let Source::Table { path, .. } = &self.source else {
             return true;
         };
-        let is_plain_range =
-            path.access == Access::Primary && path.residual.is_none() && !self.may_leave;
+        // Conditions with calls are steps, and bound no index here.
+        let is_exact = path.residual.is_none() && (!self.waits || self.only_projects());
+        let is_plain_range = is_exact && path.access == Access::Primary && !self.may_leave;
+        // The row executor would begin again for its first calls. But it makes none for rows that a LIMIT leaves behind a sort.
+        let sorts = self.steps.iter().any(|it| matches!(it, Step::Sort(_)));
+        let calls_for_all = self.waits && is_exact && !sorts && !path.has_rivals();
         path.is_point()
             || is_plain_range
             || path.merged
             || path.names_region()
-            || self.waits
+            || calls_for_all
             || !self.repeatable
     }
 

@@ -31,8 +31,6 @@ pub struct Explainer<'a> {
     pub counts: Option<Counts>,
     /// A query may read what another part of the statement returns.
     pub has_parts: bool,
-    /// The direct executor is asked first, as for a query that calls routines.
-    pub prefers_direct: bool,
 }
 
 /// `Executor` and its like, with their values.
@@ -126,7 +124,7 @@ impl Explainer<'_> {
         };
         let is_direct = |it: &&DirectQuery| match self.counts {
             Some(_) => batch_steps.is_none() && (!was_offered || choice.is_refused()),
-            None => self.prefers_direct || it.is_best() || choice.is_refused(),
+            None => it.is_best() || choice.is_refused(),
         };
         if let Some(direct) = direct.filter(is_direct) {
             let mut plan = Box::pin(direct.explain_for(self)).await;

@@ -241,8 +241,6 @@ impl Session {
             options,
             counts,
             has_parts: matches!(&prepared.plan, Plan::With(it) if it.has_parts()),
-            prefers_direct: prepared.calls.needs_session
-                && matches!(prepared.plan, Plan::Query { .. }),
         };
         let (mut plan, facts) = explainer.complete(prepared.plan.outline()?).await?;
         if let (Some(analyzed), true, ExplainFormat::Json) = (

@@ -2,10 +2,14 @@
 
 use super::frame::Frame;
 use crate::context::StatementContext;
+use crate::direct::DirectQuery;
 use crate::dml::DmlResult;
 use crate::explain::profile::Profile;
+use crate::query::Runtime;
+use crate::query::planner::AnalyzedQuery;
 use crate::response::{RowSet, RowSource};
 use crate::routines::{CallQueue, Defined, Request};
+use crate::rows::Outcome;
 use crate::session::Session;
 use crate::session::prepared::{Plan, Prepared};
 use crate::spool::Spool;
@@ -97,15 +101,7 @@ impl Session {
                 ));
             }
             let _loan = ctx.lend(txn);
-            if let Some(direct) = direct
-                && let Some(rows) = direct.execute(&ctx.view, &ctx, params).await?
-            {
-                return Ok(RowSource::Ready(rows));
-            }
-            let set = instance
-                .runtime
-                .execute(analyzed, params, ctx.clone())
-                .await?;
+            let set = run_query(analyzed, direct.as_ref(), params, &ctx, &instance.runtime).await?;
             if streams {
                 return Ok(set.rows);
             }
@@ -175,6 +171,37 @@ impl Session {
         }
         Ok(())
     }
+}
+
+/// Chooses the executor as for a query without calls.
+async fn run_query(
+    query: &AnalyzedQuery,
+    direct: Option<&DirectQuery>,
+    params: &[Datum],
+    ctx: &StatementContext,
+    runtime: &Runtime,
+) -> Result<RowSet> {
+    let Some(direct) = direct else {
+        return runtime.execute(query, params, ctx.clone()).await;
+    };
+    let mut outcome = Outcome::Unsupported;
+    if !direct.is_best() {
+        let ctx = StatementContext {
+            calls: None,
+            ..ctx.clone()
+        };
+        outcome = Box::pin(query.by_rows(params, &ctx, runtime).run()).await?;
+    }
+    let rows = match outcome {
+        Outcome::Rows(rows) => rows,
+        Outcome::TooMany => return runtime.execute_in_batches(query, params, ctx.clone()).await,
+        Outcome::Unsupported => match direct.execute(&ctx.view, ctx, params).await? {
+            Some(rows) => RowSource::Ready(rows),
+            None => return runtime.execute(query, params, ctx.clone()).await,
+        },
+    };
+    let columns = Arc::clone(&query.columns);
+    Ok(RowSet { columns, rows })
 }
 
 async fn compute_constants(
