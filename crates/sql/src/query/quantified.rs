@@ -26,6 +26,45 @@ pub(super) struct RowMatch {
     pub unknown: Expr,
 }
 
+impl RowMatch {
+    /// That of ANY, or its negation.
+    fn value(self, negated: bool) -> Result<Typed> {
+        let unknown = Expr::Case(Case::new(
+            None,
+            vec![(
+                Box::new(self.unknown),
+                Box::new(literal(&Datum::Null, &SqlType::Bool)?),
+            )],
+            Some(Box::new(literal(&Datum::Bool(false), &SqlType::Bool)?)),
+        ));
+        let holds = binary_expr(self.holds, Operator::Or, unknown);
+        let expr = match negated {
+            true => Expr::Not(Box::new(holds)),
+            false => holds,
+        };
+        Ok(Typed::new(expr, SqlType::Bool))
+    }
+}
+
+/// Whether one of the rows meets the condition.
+fn exists(rows: &LogicalPlan, condition: Expr) -> Result<Expr> {
+    let plan = LogicalPlanBuilder::from(rows.clone())
+        .filter(condition)
+        .and_then(|b| b.build())
+        .map_err(super::errors::from_datafusion)?;
+    Ok(Expr::Exists(Exists {
+        subquery: subquery_of(plan),
+        negated: false,
+    }))
+}
+
+fn not_boolean() -> Error {
+    Error::new(
+        SqlState::DATATYPE_MISMATCH,
+        "row comparison operator must yield type boolean",
+    )
+}
+
 impl Binder<'_> {
     pub fn subquery(
         &mut self,
@@ -96,21 +135,38 @@ impl Binder<'_> {
         negated: bool,
         site: &Site<'_>,
     ) -> Result<Typed> {
-        let any = self.row_matches(row, operator, query, site)?;
-        let unknown = Expr::Case(Case::new(
-            None,
-            vec![(
-                Box::new(any.unknown),
-                Box::new(literal(&Datum::Null, &SqlType::Bool)?),
-            )],
-            Some(Box::new(literal(&Datum::Bool(false), &SqlType::Bool)?)),
-        ));
-        let holds = binary_expr(any.holds, Operator::Or, unknown);
-        let expr = match negated {
-            true => Expr::Not(Box::new(holds)),
-            false => holds,
+        self.row_matches(row, operator, query, site)?.value(negated)
+    }
+
+    /// `left op ANY | ALL (rows)`, where the rows are arrays. Collected into one array, they could not be told apart.
+    fn with_rows_of_arrays(
+        &mut self,
+        (left, op): (&ast::Expr, &ast::BinaryOperator),
+        rows: Bound,
+        all: bool,
+        site: &Site<'_>,
+    ) -> Result<Typed> {
+        let [column] = rows.columns.as_slice() else {
+            return Err(Error::syntax("subquery has too many columns"));
         };
-        Ok(Typed::new(expr, SqlType::Bool))
+        let inside = Scope::nested_in(Some(site.scope));
+        let value = self.expr(left, &Site::plain(&inside, site.clause))?;
+        // It would be computed for each of the rows.
+        if value.expr.is_volatile() {
+            let what = format!("a volatile value before {op} ANY or ALL of a subquery of arrays");
+            return Err(Error::unsupported(what).hint("Compute it in a subquery in FROM."));
+        }
+        let array = Expr::Column(Column::new_unqualified(&column.internal));
+        let symbol = super::operators::operator_symbol(op)?;
+        let test = self.operator(&symbol, value, Typed::new(array, column.ty.clone()))?;
+        if test.ty != SqlType::Bool {
+            return Err(not_boolean());
+        }
+        let plan = super::output_columns::unqualified(rows.plan, &rows.columns)?;
+        let unknown = exists(&plan, test.expr.clone().is_null())?;
+        // It holds for all rows if its opposite holds for none.
+        let holds = exists(&plan, if all { !test.expr } else { test.expr })?;
+        RowMatch { holds, unknown }.value(all)
     }
 
     /// A value and the one column of a subquery, both in the type in which they are compared.
@@ -236,16 +292,6 @@ impl Binder<'_> {
         }
         let test = self.row_comparison(&pairs, operator)?;
         let plan = super::output_columns::unqualified(bound.plan, &bound.columns)?;
-        let exists = |condition: Expr| {
-            let plan = LogicalPlanBuilder::from(plan.clone())
-                .filter(condition)
-                .and_then(|b| b.build())
-                .map_err(super::errors::from_datafusion)?;
-            Ok::<_, Error>(Expr::Exists(Exists {
-                subquery: subquery_of(plan),
-                negated: false,
-            }))
-        };
         // A comparison is NULL only where a side has a NULL. Said by an equality and by a filter, that spares a join all other pairs.
         let (mut in_row, mut in_query) = (Vec::new(), Vec::new());
         for (part, value) in pairs {
@@ -255,9 +301,9 @@ impl Binder<'_> {
         }
         let [in_row, in_query] = [in_row, in_query].map(|it| balanced(it, Operator::Or));
         let in_one_side = in_row.eq(!in_query.clone());
-        let unknown_where = |nulls: Expr| exists(nulls.and(test.clone().is_null()));
+        let unknown_where = |nulls: Expr| exists(&plan, nulls.and(test.clone().is_null()));
         Ok(RowMatch {
-            holds: exists(test.clone())?,
+            holds: exists(&plan, test.clone())?,
             unknown: unknown_where(in_one_side)?.or(unknown_where(in_query)?),
         })
     }
@@ -277,19 +323,14 @@ impl Binder<'_> {
             let Some(operator) = is_comparison(op) else {
                 let value = self.expr(left, site)?;
                 let bound = self.expression_query(query, site.scope)?;
-                // Collected into one array, they could not be told apart.
                 if bound.columns.iter().any(|it| it.ty.is_array()) {
-                    let what = format!("{op} ANY or ALL of a subquery of arrays");
-                    return Err(Error::unsupported(what));
+                    return self.with_rows_of_arrays((left, op), bound, all, site);
                 }
                 let list = self.array_of_rows(query, bound)?;
                 let element = list.ty.without_array().clone();
                 let tested = self.operator_on_elements(op, value, list, element, all);
                 return tested.map_err(|error| match error.state {
-                    SqlState::WRONG_OBJECT_TYPE => Error::new(
-                        SqlState::DATATYPE_MISMATCH,
-                        "row comparison operator must yield type boolean",
-                    ),
+                    SqlState::WRONG_OBJECT_TYPE => not_boolean(),
                     _ => error,
                 });
             };
