@@ -10,9 +10,10 @@
 //! | `a <<= x` and its kin, of networks | `a` lies between the first and the last address of `x` |
 //! | `a <@ x`, of a range | `a` lies between the bounds of `x` |
 //! | `(a = 1) = true`, `(a = 1) IS TRUE`, `NOT (a <> 1 OR …)` | `a = 1` |
+//! | `CASE WHEN a = 1 THEN b = 2 END`, as in a change through a `security_barrier` view | `a = 1`, `b = 2` |
 
 use super::access::conjuncts;
-use super::choice::{plain_column, truth_test};
+use super::choice::{plain_column, truth_test, widens};
 use super::implication::is_written_alike;
 use super::scalar::{LikeKind, Scalar};
 use crate::context::StatementContext;
@@ -78,8 +79,47 @@ pub fn terms(term: &Scalar, is_fixed: &dyn Fn(&Scalar) -> bool) -> Vec<Scalar> {
             arguments,
             ..
         } => of_call(function, arguments, is_fixed),
+        Scalar::Case {
+            operand,
+            branches,
+            otherwise: None,
+            ..
+        } if branches.len() == 1
+            && matches!(
+                operand.as_deref(),
+                None | Some(Scalar::Constant(Datum::Bool(true)))
+            ) =>
+        {
+            let parts = [&branches[0].0, &branches[0].1].into_iter();
+            let of_part = |part: &Scalar| match cannot_fail(part) {
+                true => vec![part.clone()],
+                false if matches!(part, Scalar::Case { .. }) => terms(part, is_fixed),
+                false => Vec::new(),
+            };
+            parts.flat_map(conjuncts).flat_map(of_part).collect()
+        }
         _ => Vec::new(),
     }
+}
+
+/// Whether it only compares columns, constants and parameters, and so may be tested where a CASE would not come to it.
+fn cannot_fail(term: &Scalar) -> bool {
+    !term.any(&mut |part| match part {
+        Scalar::Column(_)
+        | Scalar::Constant(_)
+        | Scalar::Parameter(_)
+        | Scalar::Field(..)
+        | Scalar::Compare { .. }
+        | Scalar::Between { .. }
+        | Scalar::InList { .. }
+        | Scalar::Is { .. }
+        | Scalar::And(_)
+        | Scalar::Or(_)
+        | Scalar::Not(_) => false,
+        Scalar::Cast { cast, .. } => !widens(cast) && part.ordered_value().1.is_bytes(),
+        Scalar::Call { function, .. } => function.name != "op = any",
+        _ => true,
+    })
 }
 
 fn of_call(

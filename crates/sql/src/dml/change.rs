@@ -12,7 +12,7 @@ use super::identity::RowIdentity;
 use super::insert::assignment_cast;
 use super::joined_names::JoinedNames;
 use super::part_rows::EachRow;
-use super::prepared::{Assigned, assigned};
+use super::prepared::{Assigned, Prepared, assigned};
 use super::returning::{Returning, select};
 use super::row_values::RowValues;
 use super::{DmlPlan, Work, adopt, part_rows, target_factor, target_table};
@@ -31,7 +31,7 @@ use sqlparser::ast;
 use std::sync::Arc;
 use syntax::current_of;
 use txn::kv::LockMode;
-use types::routine::Event;
+use types::routine::{Event, Timing};
 use types::{Error, Result, SqlState, SqlType};
 
 /// What a column is set to.
@@ -329,7 +329,11 @@ pub(super) fn plan_one(
         }];
         from.extend(statement.from.iter().cloned());
         let query = select(items, from, statement.selection.cloned())?;
-        let query = planner.query(&ChangeList::Assignments.put_on(query), declared)?;
+        let query = ChangeList::Assignments.put_on(query);
+        let query = match is_stored && writes_only_behind_query(planner, &target) {
+            true => planner.whole_query(&query, declared)?,
+            false => planner.query(&query, declared)?,
+        };
         adopt(declared, &query.used_types);
         tables.extend(query.tables.iter().copied());
         for (set, position) in left {
@@ -382,6 +386,16 @@ pub(super) fn plan_one(
         tables,
     )?
     .guarded(guard))
+}
+
+/// Whether nothing is written before the query of a change has found all its rows. A routine that only reads cannot tell that query
+/// from a statement of its own.
+pub(super) fn writes_only_behind_query(planner: &Planner<'_>, target: &Prepared) -> bool {
+    let around = &planner.surrounding;
+    let mut triggers = target.triggers.iter().map(|it| &it.trigger);
+    around.returned.is_empty()
+        && around.rules.is_empty()
+        && !triggers.any(|it| it.timing == Timing::Before && !it.for_each_row)
 }
 
 /// The target's own columns, as expressions see them.

@@ -209,7 +209,10 @@ pub(super) fn plan(
         }
         std::ops::ControlFlow::<()>::Continue(())
     });
-    let query = planner.query(&query, declared)?;
+    let query = match super::change::writes_only_behind_query(planner, &target) {
+        true => planner.whole_query(&query, declared)?,
+        false => planner.query(&query, declared)?,
+    };
     // Subqueries that run for each row only count as volatile so that they are not moved.
     let is_volatile = |part: &DfExpr| Ok(part.is_volatile_node() && !runs_before(part));
     if query

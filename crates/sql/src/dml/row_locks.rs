@@ -197,7 +197,11 @@ impl TracedQuery {
         declared: &mut Vec<Option<SqlType>>,
     ) -> Result<TracedQuery> {
         let mut query = query.clone();
-        let (skip, fetch) = take_limit(planner, &mut query, declared)?;
+        // Without locks no row is passed over.
+        let (skip, fetch) = match analyzed.locking.is_empty() {
+            true => (None, None),
+            false => take_limit(planner, &mut query, declared)?,
+        };
         query.locks.clear();
         let mut sources = sources::trace(planner, &mut query, &analyzed.locking)?;
         let mut query = planner
@@ -269,7 +273,7 @@ impl TracedQuery {
         let skip = Count::scalar(self.skip.as_ref(), params, ctx, runtime).await?;
         let fetch = Count::scalar(self.fetch.as_ref(), params, ctx, runtime).await?;
         let (skip, left) = limits(skip.as_deref(), fetch.as_deref(), params, ctx)?;
-        let wanted = left.filter(|_| self.is_of_tables && !later && !self.calls_on_demand);
+        let wanted = left.filter(|_| self.is_of_tables && !self.calls_on_demand);
         let mut rows = TracedRows {
             found: Rows::new(RowSource::Ready(Vec::new()), &self.query),
             asked: None,

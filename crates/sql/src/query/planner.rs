@@ -155,7 +155,7 @@ impl<'a> Planner<'a> {
         self.analyzed(binder, bound)
     }
 
-    /// The same for one that is a statement by itself: see [`super::routine_bodies`].
+    /// The same for one that is a statement by itself, or is over before its statement writes: see [`super::routine_bodies`].
     pub fn whole_query(
         &self,
         query: &ast::Query,

@@ -116,7 +116,8 @@ impl Planner<'_> {
             return Ok(working);
         }
         let query = common_rows::query_of(&scan.source).ok_or(UNKNOWN)?;
-        if !self.made.common.contains_key(name) {
+        let is_first = !self.made.common.contains_key(name);
+        if is_first {
             let around = std::mem::take(&mut self.made.scopes);
             let bound = self.relation(query)?;
             self.made.scopes = around;
@@ -129,8 +130,16 @@ impl Planner<'_> {
         let (output, key) = (&self.made.common[name], common_rows::key_of(&scan.source));
         // Another call of the same body may have other arguments.
         let key = key.filter(|_| self.made.arguments.is_none());
+        for (own, read) in output.columns.iter().zip(&columns) {
+            let acts = self.made.acting.contains(own);
+            self.made.acting.extend(acts.then_some(*read));
+        }
+        let estimate = match is_first {
+            true => of_kept(output),
+            false => in_memory(output.node.estimate.rows),
+        };
         let source = Source::Common(Arc::clone(output), columns, key);
-        Ok(Kind::Source(source, of_kept(output)))
+        Ok(Kind::Source(source, estimate))
     }
 
     pub(super) fn values(&mut self, list: &Values) -> Planned<Bound> {

@@ -141,6 +141,18 @@ impl Planner<'_> {
                 negated,
                 operand,
             } => unless(*negated, self.column(plain_column(operand)?)?.null_share),
+            Scalar::Is {
+                truth,
+                negated,
+                operand,
+            } => {
+                let is_true = *truth == Truth::True;
+                let share = match **operand {
+                    Scalar::Column(slot) => self.column(slot)?.equal_share(&Datum::Bool(is_true)),
+                    _ => unless(!is_true, of(operand)),
+                };
+                unless(*negated, share)
+            }
             Scalar::InList {
                 negated,
                 operand,
