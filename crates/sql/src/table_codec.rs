@@ -530,6 +530,15 @@ impl TableCodec {
         prefixes.iter().map(range).collect()
     }
 
+    /// Whether each column of a key is stored in its own order.
+    pub fn has_plain_keys(&self, access: Access) -> bool {
+        let Access::Secondary(index) = access else {
+            return true;
+        };
+        let index = self.index_descriptor(index);
+        index.is_ordered() && !crate::overlap::is_method(&index.method)
+    }
+
     /// The one of the [`TableCodec::ranges`] that lies in the bucket of `key`.
     pub fn range_beside(
         &self,

@@ -450,6 +450,9 @@ impl AccessPath {
                 if self.reverse {
                     all.reverse();
                 }
+                if points.has_gaps {
+                    self.push_gaps(&mut cursor, &values, points.first.eval(params, ctx)?);
+                }
                 for combination in all {
                     values.truncate(equal.len());
                     values.extend(combination);

@@ -195,6 +195,7 @@ impl Taken<'_> {
         let leaves = self.codec.family.upgrade().map_or(1, |it| it.leaves.len());
         Some(Points {
             places: buckets.max(1) * leaves.max(1),
+            has_gaps: false,
             first,
             later,
             lower,

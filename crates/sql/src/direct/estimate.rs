@@ -84,8 +84,13 @@ impl AccessPath {
         // One for each column.
         let mut shares = Vec::from_iter(equal.iter().enumerate().map(|(at, it)| of_value(at, it)));
         let mut ends = self.locator.bounds().map(|side| side.first());
+        // Of the rows that have those values.
+        let mut in_gaps = 0.0;
         if let Locator::Points { points, .. } = &self.locator {
             let (first, mut count) = of_list(shares.len(), &points.first);
+            if points.has_gaps {
+                in_gaps = (1.0 - first.unwrap_or(0.0)).max(0.0);
+            }
             shares.push(first);
             for later in &points.later {
                 let (share, further) = match later {
@@ -113,9 +118,9 @@ impl AccessPath {
             }
         }
         let shares = shares.into_iter().enumerate();
-        shares
-            .map(|(at, it)| it.unwrap_or_else(|| unknown(at)))
-            .product()
+        let mut shares = shares.map(|(at, it)| it.unwrap_or_else(|| unknown(at)));
+        let with_values: f64 = shares.by_ref().take(equal.len()).product();
+        with_values * (shares.product::<f64>() + in_gaps)
     }
 }
 

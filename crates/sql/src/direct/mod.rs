@@ -37,6 +37,7 @@ pub mod scalar;
 mod scalar_compile;
 mod scalar_eval;
 pub(crate) mod sets;
+pub(crate) mod skipping;
 mod steps;
 pub(crate) mod ties;
 

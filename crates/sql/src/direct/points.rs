@@ -34,6 +34,8 @@ pub struct Points {
     pub upper: Vec<KeyBound>,
     /// In so many buckets and partitions at most is each combination looked for.
     pub places: usize,
+    /// The first list is no condition: all keys with other values are read too. See [`super::skipping`].
+    pub has_gaps: bool,
 }
 
 /// The values of a column behind that of the first list.
@@ -61,6 +63,9 @@ impl Points {
 
     /// The columns for which each execution has values.
     pub fn named(&self) -> usize {
+        if self.has_gaps {
+            return 0;
+        }
         let later = self.later.iter();
         1 + later
             .take_while(|it| !matches!(it, Later::AnyOf(_)))

@@ -13,6 +13,7 @@ use super::implication::{Judge, is_known};
 use super::implied;
 use super::partitions::Partitions;
 use super::scalar::Scalar;
+use super::skipping;
 use super::ties::{Halves, MANY_TIES};
 use crate::context::StatementContext;
 use crate::statistics::TableStatistics;
@@ -102,7 +103,10 @@ impl AccessPath {
             .as_ref()
             .filter(|_| !self.is_plainly_best(order))
             && let terms = conjuncts(condition)
-            && (definitions.may_serve(terms) || may_fold(condition) || terms.iter().any(has_ways))
+            && (definitions.may_serve(terms)
+                || may_fold(condition)
+                || terms.iter().any(has_ways)
+                || !self.is_narrow() && skipping::may_skip(&self.codec, terms))
         {
             self.deriving = Some(definitions);
         }
@@ -178,7 +182,15 @@ impl AccessPath {
             assumed,
         });
         match &mut search {
-            Some(search) => all.extend(search.rivals(wanted.order, statistics.rows, &share)),
+            Some(search) => {
+                all.extend(search.rivals(wanted.order, statistics.rows, &share));
+                if !self.is_narrow() {
+                    all.extend(
+                        self.with_gaps(statistics)
+                            .map(|it| smallvec![Cow::Owned(it)]),
+                    );
+                }
+            }
             None => all.extend(self.others.iter().map(|it| smallvec![Cow::Borrowed(it)])),
         }
         let shares: Vec<f64> = all
@@ -214,6 +226,22 @@ impl AccessPath {
             chosen.in_pieces = true;
         }
         chosen
+    }
+
+    /// Its rivals that skip a column.
+    fn with_gaps<'a>(&'a self, statistics: &'a TableStatistics) -> impl Iterator<Item = Self> {
+        let (codec, terms) = (
+            &self.codec,
+            self.condition.as_ref().map_or(&[][..], conjuncts),
+        );
+        codec.usable_accesses().filter_map(move |access| {
+            let found = skipping::matching_with_gaps(codec, access, terms, statistics)?;
+            Some(AccessPath {
+                residual: without(terms, &found.used),
+                condition: self.condition.clone(),
+                ..Derived::of(codec, access, found, &[]).path
+            })
+        })
     }
 
     fn indexed_share(&self) -> f64 {

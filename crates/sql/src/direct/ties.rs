@@ -11,7 +11,6 @@ use super::implied::is_same_value;
 use super::scalar::Scalar;
 use crate::context::StatementContext;
 use crate::functions::comparison::Comparison;
-use crate::table_codec::Access;
 use std::ops::Bound;
 use txn::kv::Span;
 use types::Datum;
@@ -87,7 +86,9 @@ impl AccessPath {
         ctx: &StatementContext,
     ) {
         let terms = self.residual.iter().flat_map(conjuncts);
-        for term in terms.filter(|it| matches!(it, Scalar::Or(_)) && self.has_plain_keys()) {
+        for term in
+            terms.filter(|it| matches!(it, Scalar::Or(_)) && self.codec.has_plain_keys(self.access))
+        {
             // The comparison may begin with a column that has a value.
             for before in 0..=values.len() {
                 for span in &mut *spans {
@@ -95,15 +96,6 @@ impl AccessPath {
                 }
             }
         }
-    }
-
-    /// Whether each column of the key is stored in its own order.
-    fn has_plain_keys(&self) -> bool {
-        let Access::Secondary(index) = self.access else {
-            return true;
-        };
-        let index = self.codec.index_descriptor(index);
-        index.is_ordered() && !crate::overlap::is_method(&index.method)
     }
 
     /// Cuts by one term, if it compares the key columns behind those that have `values`.

@@ -68,7 +68,8 @@ impl Incoming {
         if let Some(exact) = self.path.exact_rival(values, ctx) {
             return Cow::Owned(exact);
         }
-        if self.path.others.is_empty() || self.key.has_period {
+        let may_skip = !self.path.is_narrow() && self.path.has_rivals();
+        if self.path.others.is_empty() && !may_skip || self.key.has_period {
             return Cow::Borrowed(&self.path);
         }
         let mut paths = Box::pin(self.path.cheapest(Wanted::default(), values, ctx))

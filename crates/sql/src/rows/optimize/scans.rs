@@ -7,6 +7,7 @@ use crate::direct::choice::{equality_on, list_on, lists_rows, matching, plain_co
 use crate::direct::derived::FIRST_SORTED;
 use crate::direct::points::{Later, Points};
 use crate::direct::rivals::{FEW_ALTERNATIVES, most_alternatives};
+use crate::direct::skipping::matching_with_gaps;
 use crate::direct::{AccessPath, Locator, Scalar};
 use crate::functions::comparison::Comparison;
 use crate::rows::bind::guarded;
@@ -107,7 +108,22 @@ impl Planner<'_> {
             .iter()
             .any(|it| it.path.is_narrow() && statistics.is_exact)
         {
-            paths.push(plain(whole, Vec::new()));
+            paths.push(plain(whole.clone(), Vec::new()));
+        }
+        if order.is_empty() && !paths.iter().any(|it| is_single(&it.path)) {
+            paths.extend(codec.usable_accesses().filter_map(|access| {
+                let found = matching_with_gaps(codec, access, &terms, statistics)?;
+                let path = AccessPath {
+                    access,
+                    locator: found.locator,
+                    ..whole.clone()
+                };
+                Some(Candidate {
+                    read: Some(path.share(statistics, self.params, self.ctx)),
+                    narrowing: found.narrowing,
+                    ..plain(path, found.used)
+                })
+            }));
         }
         let matches = all
             * self
@@ -371,7 +387,7 @@ impl Planner<'_> {
                 Later::Equal(_) | Later::Paired(_) => {}
             }
         }
-        count
+        count + usize::from(points.has_gaps) * (self.length(&points.first) + 1)
     }
 
     /// Any column of a catalog can be looked up by its hash. Unless that is a key, outdated rows must first be made again.
