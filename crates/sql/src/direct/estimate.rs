@@ -84,7 +84,7 @@ impl AccessPath {
         // One for each column.
         let mut shares = Vec::from_iter(equal.iter().enumerate().map(|(at, it)| of_value(at, it)));
         let mut ends = self.locator.bounds().map(|side| side.first());
-        // Of the rows that have those values.
+        // Of the rows that have the equal values, those that a skip scan reads whatever their later columns are.
         let mut in_gaps = 0.0;
         if let Locator::Points { points, .. } = &self.locator {
             let (first, mut count) = of_list(shares.len(), &points.first);

@@ -168,12 +168,8 @@ fn path_by_columns<'t>(
                 right: Box::new(Scalar::Parameter(number)),
             };
             match blank_padded && !is_padded {
-                // No index is to be taken: texts that differ in their trailing spaces lie apart there.
-                true => Scalar::Is {
-                    truth: crate::direct::scalar::Truth::True,
-                    negated: false,
-                    operand: Box::new(equal),
-                },
+                // No index is to be taken: texts that differ in their trailing spaces lie apart there. No bound is derived from COALESCE.
+                true => Scalar::Coalesce(vec![equal]),
                 false => equal,
             }
         })
