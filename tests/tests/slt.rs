@@ -175,7 +175,7 @@ impl Layout {
         let lot = name.iter().map(|it| u64::from(*it)).sum::<u64>() + self as u64;
         match self {
             Layout::OneShard => true,
-            Layout::Lifted | Layout::DataFusion => lot % 2 == 0 || sim::is_long_run(),
+            Layout::Lifted | Layout::DataFusion => lot.is_multiple_of(2) || sim::is_long_run(),
             Layout::Spilling if name.starts_with(b"large_") => true,
             Layout::ManyShards | Layout::Spilling => lot % 4 < sim::share_of(4),
         }
