@@ -60,7 +60,7 @@ pub use sequencer::{Footprint, Sequencer, Validation};
 pub use snapshots::ActiveSnapshots;
 pub use sorter::Sorter;
 pub use transaction::{
-    KeySet, LockedRow, ReadTime, ScratchPage, SnapshotGuard, Suspended, Transaction,
+    KeySet, LockedRow, ReadTime, RowWatch, ScratchPage, SnapshotGuard, Suspended, Transaction,
 };
 pub use unlocks::{SentUnlock, Unlocks};
 

@@ -20,6 +20,13 @@ const WRITE_OVERHEAD_BYTES: usize = 144;
 /// The same of one in a batch of new rows: two headers here, one in the lock table.
 const FRESH_OVERHEAD_BYTES: usize = 72;
 
+/// The lengths of the transaction's own logs when a savepoint was set.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Counts {
+    pub(crate) locks: usize,
+    pub(crate) departures: u64,
+}
+
 #[derive(Debug)]
 struct Savepoint {
     id: SavepointId,
@@ -27,9 +34,9 @@ struct Savepoint {
     period: usize,
     /// The period had written nothing yet.
     is_at_start: bool,
-    /// Length of the undo log, and of the caller's lock log, when it was set.
+    /// Length of the undo log when it was set.
     undo: usize,
-    locks: usize,
+    counts: Counts,
     /// Locks that are taken after it need not be released by a rollback to it.
     may_keep_locks: bool,
 }
@@ -150,7 +157,7 @@ impl WriteBuffer {
         self.savepoint_now().is_some_and(|last| !last.is_at_start)
     }
 
-    pub(crate) fn savepoint(&mut self, locks: usize, may_keep_locks: bool) -> SavepointId {
+    pub(crate) fn savepoint(&mut self, counts: Counts, may_keep_locks: bool) -> SavepointId {
         let id = SavepointId(self.next_savepoint);
         self.next_savepoint += 1;
         self.savepoints.push(Savepoint {
@@ -158,7 +165,7 @@ impl WriteBuffer {
             period: self.kept.len(),
             is_at_start: self.now.writes.memory.is_empty(),
             undo: self.now.undo.len(),
-            locks,
+            counts,
             may_keep_locks,
         });
         id
@@ -190,9 +197,9 @@ impl WriteBuffer {
     }
 
     /// Undoes all writes since the savepoint, which stays set; those after it are forgotten.
-    /// Returns the length of the lock log at that time and the memory that is free again, or
+    /// Returns its counts and the memory that is free again, or
     /// `None` if it is unknown.
-    pub(crate) fn rollback_to(&mut self, id: SavepointId) -> Option<(usize, usize)> {
+    pub(crate) fn rollback_to(&mut self, id: SavepointId) -> Option<(Counts, usize)> {
         let at = self.savepoints.binary_search_by_key(&id, |s| s.id).ok()?;
         self.savepoints.truncate(at + 1);
         let savepoint = &self.savepoints[at];
@@ -204,7 +211,7 @@ impl WriteBuffer {
             true => self.now.restart().discard(),
             false => self.now.undo_from(savepoint.undo),
         };
-        Some((savepoint.locks, freed))
+        Some((savepoint.counts, freed))
     }
 
     /// Forgets everything, which is given to be dropped.
@@ -354,7 +361,7 @@ mod tests {
                 let chosen = usize::from(n).checked_rem(savepoints.len());
                 match (kind, chosen) {
                     (0 | 1, _) if buffer.bytes() > 0 => charged -= buffer.spill(&scratch).unwrap().0,
-                    (2..=4, _) => savepoints.push((buffer.savepoint(0, false), model.clone())),
+                    (2..=4, _) => savepoints.push((buffer.savepoint(Counts::default(), false), model.clone())),
                     (5, Some(at)) => {
                         charged -= buffer.release(savepoints[at].0).unwrap();
                         savepoints.truncate(at);

@@ -28,6 +28,7 @@
 //! second inserter of the same key waits, and then finds the first one's row.
 
 mod ahead;
+mod departures;
 mod large;
 mod locking;
 mod many_rows;
@@ -38,6 +39,7 @@ mod scratch;
 mod snapshots;
 
 pub use ahead::LockedRow;
+pub use departures::RowWatch;
 pub use nested::Suspended;
 pub use scratch::{KeySet, ScratchPage};
 
@@ -50,10 +52,11 @@ use crate::kv::{
 use crate::merge::merge;
 use crate::overlay::Overlay;
 use crate::read_set::ReadSet;
-use crate::savepoint::{SavepointId, WriteBuffer, cost, fresh_cost};
+use crate::savepoint::{Counts, SavepointId, WriteBuffer, cost, fresh_cost};
 use crate::snapshots::Slot;
 use crate::unlocks::Unlocks;
 use ahead::KnownRows;
+use departures::Departures;
 use locking::{Note, Strengthened};
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
@@ -139,6 +142,7 @@ pub struct Transaction {
     /// See [`Transaction::require_unchanged`].
     unchanged_since: Option<Timestamp>,
     known: KnownRows,
+    departures: Departures,
     charge: Charge,
 }
 
@@ -180,6 +184,7 @@ impl Transaction {
             reads: ReadSet::default(),
             unchanged_since: None,
             known: KnownRows::default(),
+            departures: Departures::default(),
             charge: Charge::default(),
         }
     }
@@ -453,13 +458,20 @@ impl Transaction {
     }
 
     pub fn savepoint(&mut self) -> SavepointId {
-        self.buffer.savepoint(self.lock_log.len(), false)
+        self.buffer.savepoint(self.counts(), false)
     }
 
     /// A savepoint that undoes a statement which has failed. The transaction then ends, or runs the statement again, so the locks of
     /// batches may stay.
     pub fn statement_savepoint(&mut self) -> SavepointId {
-        self.buffer.savepoint(self.lock_log.len(), true)
+        self.buffer.savepoint(self.counts(), true)
+    }
+
+    fn counts(&self) -> Counts {
+        Counts {
+            locks: self.lock_log.len(),
+            departures: self.departures.next,
+        }
     }
 
     /// Forgets the savepoint and those after it; what was done since stays.
@@ -487,9 +499,10 @@ impl Transaction {
     pub fn undo_writes_to(&mut self, savepoint: SavepointId) -> Result<usize> {
         self.known.forget();
         let undone = self.buffer.rollback_to(savepoint);
-        let (locks, freed) = undone.ok_or_else(no_savepoint)?;
+        let (counts, freed) = undone.ok_or_else(no_savepoint)?;
         self.charge.remove(freed);
-        Ok(locks)
+        self.departures.undo_from(counts.departures);
+        Ok(counts.locks)
     }
 
     pub fn has_writes(&self) -> bool {

@@ -39,6 +39,12 @@ impl Transaction {
         }
     }
 
+    /// Keeps pairs as a large transaction keeps its writes. It is never committed: the shards do not hear of it.
+    pub(super) fn for_notes(&self) -> Box<Transaction> {
+        let (shared, level) = (Arc::clone(&self.shared), Isolation::ReadCommitted);
+        Box::new(Transaction::new(shared, self.id, level, false))
+    }
+
     /// 53100 if the disk is full.
     pub fn write_page(&mut self, mut bytes: Vec<u8>) -> Result<ScratchPage> {
         let file = match (&self.pages, &self.shared.scratch) {
@@ -60,7 +66,6 @@ impl Transaction {
 pub struct KeySet {
     first: BTreeSet<Key>,
     first_bytes: usize,
-    /// Never committed: the shards do not hear of it.
     further: Option<Box<Transaction>>,
 }
 
@@ -82,10 +87,7 @@ impl KeySet {
         if self.contains(key)? {
             return Ok(false);
         }
-        let further = self.further.get_or_insert_with(|| {
-            let (shared, level) = (Arc::clone(&owner.shared), Isolation::ReadCommitted);
-            Box::new(Transaction::new(shared, owner.id, level, false))
-        });
+        let further = self.further.get_or_insert_with(|| owner.for_notes());
         // A copy, which does not keep the page that it was read in.
         further.put(Key::copy_from_slice(key), Value::new())?;
         Ok(true)
