@@ -1,6 +1,7 @@
 //! From an analysed plan to a direct query, if it has one.
 
-use super::access::{AccessPath, OrderColumn};
+use super::access::{AccessPath, OrderColumn, conjuncts};
+use super::choice::{equality_on, order_of};
 use super::derived::Definitions;
 use super::query::{DirectQuery, RowLock, Source};
 use super::scalar::{Input, Scalar};
@@ -16,7 +17,7 @@ use crate::query::planner::{AnalyzedQuery, LockStrength};
 use crate::query::routine_bodies::takes_part_of_set;
 use crate::query::series::NAME as SERIES;
 use crate::query::table_of;
-use crate::table_codec::TableCodec;
+use crate::table_codec::{Access, KeyColumn, TableCodec};
 use datafusion::logical_expr::{Distinct, Expr, ExprSchemable, LogicalPlan, TableScan};
 use std::sync::Arc;
 use txn::kv::LockMode;
@@ -414,6 +415,10 @@ impl<'p> Builder<'p> {
         if (!direct || may_have_index && !path.is_point() && !self.repeated) && lock.is_none() {
             return None;
         }
+        let is_plain_lock = lock.is_some() && !waits && advisory.is_none() && after_lock.is_none();
+        if is_plain_lock && !ordered && self.is_sorted_needlessly(&path, &order) {
+            return None;
+        }
         let volatile = self.steps.iter().any(Step::is_volatile)
             || path.condition.as_ref().is_some_and(Scalar::is_volatile);
         if volatile && !path.is_point() && !short && after_lock.is_none() {
@@ -465,6 +470,64 @@ impl<'p> Builder<'p> {
         })
     }
 
+    /// Whether it would sort all rows for a few, of which an index has the first key of the order. Only the row executor sorts run by
+    /// run, and knows orders by expressions. `order` is the sort's, if that is by columns.
+    fn is_sorted_needlessly(&self, path: &AccessPath, order: &[OrderColumn]) -> bool {
+        let (at, codec) = (streaming_count(&self.steps), &path.codec);
+        let Some(Step::Sort(keys)) = self.steps.get(at) else {
+            return false;
+        };
+        let mut later = self.steps[at + 1..].iter();
+        let limit = later.position(|it| !matches!(it, Step::Project(_)));
+        if !limit.is_some_and(|it| self.has_short_limit(at + 1 + it))
+            || path.is_point()
+            || codec.table().locality.is_some()
+        {
+            return false;
+        }
+        let Some(first) = keys.first().and_then(|it| self.over_table(&it.value, at)) else {
+            return false;
+        };
+        let Scalar::Column(column) = first else {
+            return self.definitions.have_key_like(first);
+        };
+        let indexes = codec.table().indexes.iter().enumerate();
+        let indexes = indexes.filter(|(_, it)| it.is_usable() && it.is_ordered());
+        let terms = path.condition.as_ref().map_or(&[][..], conjuncts);
+        let mut is_of_use = false;
+        for access in indexes
+            .map(|(it, _)| Access::Secondary(it))
+            .chain([Access::Primary])
+        {
+            let columns = codec.key_columns(access);
+            let is_fixed = |key: &&KeyColumn| {
+                let has_value = |it| terms.iter().any(|term| equality_on(term, it).is_some());
+                key.column.is_some_and(has_value)
+            };
+            let fixed = columns.iter().take_while(is_fixed).count();
+            if !order.is_empty() && order_of(codec, access, fixed, order).is_some() {
+                // A partial one, which an execution may take.
+                return false;
+            }
+            is_of_use |= columns
+                .get(fixed)
+                .is_some_and(|it| it.column == Some(*column));
+        }
+        is_of_use
+    }
+
+    /// What a value of the step at `at` is made of, through the projections before it. `None`: of other computed values.
+    fn over_table<'s>(&'s self, mut value: &'s Scalar, at: usize) -> Option<&'s Scalar> {
+        for step in self.steps[..at].iter().rev() {
+            match (step, value) {
+                (Step::Project(columns), Scalar::Column(place)) => value = columns.get(*place)?,
+                (Step::Project(_), _) => return None,
+                _ => {}
+            }
+        }
+        Some(value)
+    }
+
     /// Takes [`DirectQuery::advisory`] out of the steps, if the last filter has such terms and stands before any select list.
     fn take_advisory_terms(&mut self) -> Option<Scalar> {
         // Those before the query's own are of policies.
@@ -480,7 +543,7 @@ impl<'p> Builder<'p> {
             |it: &Scalar| matches!(it, Scalar::Call { function, .. } if function.is_advisory());
         let is_routine =
             |it: &Scalar| matches!(it, Scalar::Call { function, .. } if function.callee.is_some());
-        let terms = super::access::conjuncts(condition).iter().cloned();
+        let terms = conjuncts(condition).iter().cloned();
         let (taken, others): (Vec<_>, Vec<_>) =
             terms.partition(|it| it.any(&mut |it| is_advisory(it)));
         if taken.is_empty()
@@ -502,7 +565,7 @@ impl<'p> Builder<'p> {
         let (mut early, mut late) = (Vec::new(), Vec::new());
         while let Some(Step::Filter(condition)) = self.steps.first() {
             let is_barred = !late.is_empty();
-            let terms = super::access::conjuncts(condition).iter().cloned();
+            let terms = conjuncts(condition).iter().cloned();
             let (waiting, mut others): (Vec<_>, Vec<_>) = terms.partition(Scalar::waits);
             early.extend(
                 others.extract_if(.., |it| !is_barred || it.only_compares(&(0..usize::MAX))),
@@ -638,13 +701,7 @@ impl<'p> Builder<'p> {
         };
         let mut order = Vec::with_capacity(keys.len());
         for key in keys {
-            let mut scalar = &key.value;
-            for step in self.steps[..index].iter().rev() {
-                if let (Step::Project(columns), Scalar::Column(place)) = (step, scalar) {
-                    scalar = columns.get(*place)?;
-                }
-            }
-            let Scalar::Column(column) = scalar else {
+            let Scalar::Column(column) = self.over_table(&key.value, index)? else {
                 return None;
             };
             order.push(OrderColumn {

@@ -43,6 +43,8 @@ pub struct Derived {
     pub used: Vec<usize>,
     /// Those that it has made use of and that are still to be tested.
     pub narrowing: Vec<usize>,
+    /// The parts of its index's predicate that follow from the terms, and may hold for many more rows.
+    pub implied: Vec<Scalar>,
     /// The one among those that its probe is of.
     pub probed: Option<usize>,
     /// The order that was wanted, as [`AccessPath::gives_order`] takes it for this index.
@@ -66,6 +68,7 @@ impl Derived {
             },
             used: found.used,
             narrowing: found.narrowing,
+            implied: Vec::new(),
             probed: None,
             order: order.to_vec(),
         }
@@ -124,6 +127,18 @@ impl Definitions {
     pub fn have_calls(&self) -> bool {
         let defined = self.0.as_deref().unwrap_or_default().iter();
         (defined.flat_map(|it| it.keys.iter().chain(&it.predicate))).any(Scalar::waits)
+    }
+
+    /// Whether an index has an expression of the same columns. If it is the same one depends on parameters.
+    pub fn have_key_like(&self, value: &Scalar) -> bool {
+        let columns = |scalar: &Scalar| {
+            let mut columns = Vec::new();
+            scalar.collect_columns(&mut columns);
+            columns
+        };
+        let defined = self.0.as_deref().unwrap_or_default().iter();
+        let mut keys = defined.flat_map(|it| &it.keys);
+        keys.any(|key| !matches!(key, Scalar::Column(_)) && columns(key) == columns(value))
     }
 
     /// Whether [`Definitions::paths`] may find any for these terms.
@@ -195,7 +210,7 @@ impl Definition {
         (order, sorted): Order<'_>,
         judge: &mut Judge<'_>,
     ) -> Option<Derived> {
-        let (mut used, mut narrowing) = (Vec::new(), Vec::new());
+        let (mut used, mut implied) = (Vec::new(), Vec::new());
         for part in self.predicate.iter().flat_map(conjuncts) {
             // It would pass for any term that reads no column.
             if part.is_row_independent() {
@@ -203,11 +218,12 @@ impl Definition {
             }
             match terms.iter().position(|term| judge.is_same(term, part)) {
                 Some(number) => used.push(number),
-                None => match terms.iter().position(|term| judge.implies(term, part)) {
-                    Some(number) => narrowing.push(number),
-                    None if judge.implies(&Scalar::And(terms.to_vec()), part) => {}
-                    None => return None,
-                },
+                None if terms.iter().any(|term| judge.implies(term, part))
+                    || judge.implies(&Scalar::And(terms.to_vec()), part) =>
+                {
+                    implied.push(part.clone())
+                }
+                None => return None,
             }
         }
         let access = Access::Secondary(self.index);
@@ -223,6 +239,7 @@ impl Definition {
                     },
                     used: Vec::new(),
                     narrowing: Vec::new(),
+                    implied: Vec::new(),
                     probed: None,
                     order: order.to_vec(),
                 };
@@ -241,7 +258,7 @@ impl Definition {
         };
         used.retain(|number| !found.used.contains(number));
         found.used.extend(used);
-        found.narrowing.extend(narrowing);
+        found.implied = implied;
         found
             .narrowing
             .retain(|number| !found.used.contains(number));
@@ -326,6 +343,7 @@ impl Definition {
             path,
             used,
             narrowing: Vec::new(),
+            implied: Vec::new(),
             probed: None,
             order: order.to_vec(),
         })

@@ -77,6 +77,7 @@ pub(super) fn path(
         path,
         used,
         narrowing,
+        implied: Vec::new(),
         probed: Some(number),
         order: order.to_vec(),
     })

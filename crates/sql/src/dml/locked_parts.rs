@@ -39,17 +39,29 @@ pub fn hoisted(query: &ast::Query) -> Result<Option<ast::Query>> {
 /// The same statement with [calls](locking_calls) in the place of the queries that [`hoisted`] makes parts of.
 pub fn with_calls(query: &ast::Query) -> Result<ast::Query> {
     /// Replaces the outermost of them.
+    #[derive(Default)]
     struct Calls {
         /// How many queries are open, and how many of them within one that locks rows.
         depth: usize,
         within: usize,
+        /// The depth of the query of an INSERT. Nothing stands around that, so it can be a part.
+        inserted: usize,
+        has_part: bool,
     }
     impl VisitorMut for Calls {
         type Break = types::Error;
         fn pre_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<types::Error> {
             self.depth += 1;
-            self.within +=
-                usize::from(self.within > 0 || self.depth > 1 && !query.locks.is_empty());
+            if let ast::SetExpr::Insert(ast::Statement::Insert(insert)) = query.body.as_ref()
+                && insert
+                    .source
+                    .as_ref()
+                    .is_some_and(|it| !it.locks.is_empty())
+            {
+                (self.inserted, self.has_part) = (self.depth + 1, true);
+            }
+            let is_inner = self.depth > 1 && self.depth != self.inserted;
+            self.within += usize::from(self.within > 0 || is_inner && !query.locks.is_empty());
             ControlFlow::Continue(())
         }
         fn post_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<types::Error> {
@@ -59,18 +71,16 @@ pub fn with_calls(query: &ast::Query) -> Result<ast::Query> {
                     Err(error) => return ControlFlow::Break(error),
                 }
             }
+            if self.depth == self.inserted {
+                self.inserted = 0;
+            }
             (self.depth, self.within) = (self.depth - 1, self.within.saturating_sub(1));
             ControlFlow::Continue(())
         }
     }
-    let replace = |query: &mut ast::Query| {
-        let walked = syntax::walk::visit_mut(
-            query,
-            &mut Calls {
-                depth: 0,
-                within: 0,
-            },
-        );
+    let mut calls = Calls::default();
+    let mut replace = |query: &mut ast::Query| {
+        let walked = syntax::walk::visit_mut(query, &mut calls);
         walked.break_value().map_or(Ok(()), Err)
     };
     let mut whole = query.clone();
@@ -80,7 +90,10 @@ pub fn with_calls(query: &ast::Query) -> Result<ast::Query> {
     }
     replace(&mut whole)?;
     whole.with = with;
-    Ok(whole)
+    match calls.has_part {
+        true => Ok(hoisted(&whole)?.unwrap_or(whole)),
+        false => Ok(whole),
+    }
 }
 
 /// The same statement without locking clauses inside.
@@ -142,6 +155,8 @@ struct Hoist {
     levels: Vec<Vec<ast::Cte>>,
     /// The next query is not looked at itself.
     enters: bool,
+    /// How many calls of [`with_calls`] are open. Their queries stay.
+    calls: usize,
 }
 
 impl Hoist {
@@ -236,7 +251,24 @@ impl Hoist {
 impl VisitorMut for Hoist {
     type Break = types::Error;
 
+    fn pre_visit_table_factor(&mut self, item: &mut ast::TableFactor) -> ControlFlow<types::Error> {
+        self.calls += usize::from(locking_calls::is_call(item));
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_table_factor(
+        &mut self,
+        item: &mut ast::TableFactor,
+    ) -> ControlFlow<types::Error> {
+        self.calls -= usize::from(locking_calls::is_call(item));
+        ControlFlow::Continue(())
+    }
+
     fn pre_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<types::Error> {
+        if self.calls > 0 {
+            self.levels.push(Vec::new());
+            return ControlFlow::Continue(());
+        }
         match self.look(query) {
             Ok(()) => ControlFlow::Continue(()),
             Err(error) => ControlFlow::Break(error),

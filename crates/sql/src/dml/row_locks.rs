@@ -1,6 +1,6 @@
 //! Queries that lock rows: FOR UPDATE and its kin.
 //!
-//! A query of one table is run by the direct executor. Any other is traced: it runs without its LIMIT, and shows beside
+//! A query of one table is run by the direct executor, unless that would sort rows which an index can spare. Any other is traced: it runs without its LIMIT, and shows beside
 //! its own columns which rows of which tables each of its rows is made of (`sources`). These are locked one after the other, in the
 //! order of the result, until there are enough; so rows beyond LIMIT, and those behind a row that is skipped, stay free.
 //! The row executor is asked for little more than LIMIT wants, and again for more if need be.
@@ -41,7 +41,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use txn::kv::{Key, LockMode, WaitPolicy};
-use txn::{LockedRow, Transaction};
+use txn::{LockedRow, RowWatch, Transaction};
 use types::{Datum, Error, Result, Row, SqlState, SqlType};
 
 /// Rows beyond its LIMIT that a traced query is asked for at first: others may have locked some.
@@ -76,6 +76,8 @@ pub struct TracedQuery {
     is_of_tables: bool,
     /// It has a LIMIT, and calls volatile routines for a row only when that is asked for.
     calls_on_demand: bool,
+    /// It has a LIMIT, and none of its calls acts: it may be asked for its first rows, and again for more.
+    calls_only_read: bool,
     skip: Option<Count>,
     fetch: Option<Count>,
 }
@@ -114,7 +116,12 @@ impl RowLocks {
             Way::Traced(traced) => Outline::Step(
                 Box::new(PlanNode::new("LockRows")),
                 Some(Part::Locks(address(self))),
-                vec![Outline::Query(&traced.query, None)],
+                vec![
+                    match traced.fetch.is_some() && traced.is_of_tables && !traced.calls_on_demand {
+                        true => Outline::FirstRows(&traced.query, SPARE_ROWS),
+                        false => Outline::Query(&traced.query, None),
+                    },
+                ],
             ),
         }
     }
@@ -140,7 +147,7 @@ impl RowLocks {
                 let (mut all, mut newer) = (Vec::new(), None);
                 for _ in 0..=MAX_RESTARTS {
                     let ctx = newer.as_ref().unwrap_or(ctx);
-                    let mut rows = traced.open(ctx, runtime, params, Some(txn)).await?;
+                    let mut rows = traced.open(ctx, runtime, params, txn, None).await?;
                     while let Some(mut row) = rows.next(txn, runtime).await? {
                         row.truncate(traced.width);
                         all.push(row);
@@ -237,6 +244,9 @@ impl TracedQuery {
         Ok(TracedQuery {
             is_of_tables: sources.is_complete && matches!(has_sets, Ok(false)),
             calls_on_demand,
+            calls_only_read: fetch.is_some()
+                && query.turns.is_none()
+                && !in_order::may_act(query.row_plans.bound()),
             query,
             width: analyzed.columns.len(),
             sources: sources.all,
@@ -260,16 +270,17 @@ impl TracedQuery {
         source.identity.key(row)
     }
 
-    /// `txn`: `None` if the rows are read by statements after this one, too. Otherwise routines may write, unless they would be called
+    /// `later`: the rows are read by statements after this one, too. Otherwise routines may write, unless they would be called
     /// for rows beyond LIMIT.
     pub async fn open(
         self: &Arc<Self>,
         ctx: &StatementContext,
         runtime: &Runtime,
         params: &[Datum],
-        txn: Option<&mut Transaction>,
+        txn: &mut Transaction,
+        later: Option<RowWatch>,
     ) -> Result<TracedRows> {
-        let later = txn.is_none();
+        let has_calls = later.is_none() && self.query.has_effects && ctx.queue.is_some();
         let skip = Count::scalar(self.skip.as_ref(), params, ctx, runtime).await?;
         let fetch = Count::scalar(self.fetch.as_ref(), params, ctx, runtime).await?;
         let (skip, left) = limits(skip.as_deref(), fetch.as_deref(), params, ctx)?;
@@ -287,16 +298,17 @@ impl TracedQuery {
                 params: params.to_vec(),
                 ctx: ctx.clone(),
                 later,
+                lends: has_calls && self.calls_only_read,
                 taken: Mark::before(ctx, self.query.has_effects),
             },
             skip,
             left,
         };
-        if let Some(txn) = txn.filter(|_| self.query.has_effects && ctx.queue.is_some()) {
+        if has_calls && !self.calls_only_read {
             if self.calls_on_demand {
                 if left != Some(0) {
                     let _loan = ctx.lend(txn);
-                    rows.start(runtime, None).await?;
+                    rows.start(runtime, None, None).await?;
                 }
                 return Ok(rows);
             } else if left.is_none() || !in_order::has_own_effects(self.query.row_plans.bound()) {
@@ -305,11 +317,8 @@ impl TracedQuery {
                 return Ok(rows);
             }
         }
-        rows.start(
-            runtime,
-            wanted.map(|rows| rows.saturating_add(skip).saturating_add(SPARE_ROWS)),
-        )
-        .await?;
+        let asked = wanted.map(|rows| rows.saturating_add(skip).saturating_add(SPARE_ROWS));
+        rows.start(runtime, asked, Some(txn)).await?;
         Ok(rows)
     }
 }
@@ -339,13 +348,20 @@ struct Run {
     params: Vec<Datum>,
     ctx: StatementContext,
     /// Statements after that of `ctx` read rows.
-    later: bool,
+    later: Option<RowWatch>,
+    /// Routines get the transaction whenever the query runs.
+    lends: bool,
     taken: Mark,
 }
 
 impl TracedRows {
     pub fn query(&self) -> &TracedQuery {
         &self.run.query
+    }
+
+    /// Where the row is by now that had this key when a cursor was opened. `None`: the transaction has deleted it.
+    pub fn key_now(&self, key: Key, txn: &Transaction) -> Result<Option<Key>> {
+        self.run.key_now(key, txn)
     }
 
     /// The next row, with the columns that tell what it is made of.
@@ -359,11 +375,11 @@ impl TracedRows {
                 self.left = self.left.map(|left| left - 1);
                 return Ok(Some(row));
             }
-            let found = if self.run.query.calls_on_demand && !self.run.later {
+            let found = if self.run.query.calls_on_demand && self.run.later.is_none() {
                 let _loan = self.run.ctx.lend(txn);
                 self.found.next().await?
             } else {
-                self.unseen(runtime).await?
+                self.unseen(txn, runtime).await?
             };
             let Some(row) = found else {
                 break;
@@ -403,7 +419,7 @@ impl TracedRows {
         let query = &self.run.query;
         let locks = query.sources.iter().filter(|it| it.lock.is_some());
         match self.left {
-            _ if self.run.later => 0,
+            _ if self.run.later.is_some() => 0,
             None => usize::MAX,
             Some(left) if self.was_last_given && query.is_of_tables && locks.count() == 1 => {
                 left.saturating_add(self.skip)
@@ -413,10 +429,16 @@ impl TracedRows {
     }
 
     /// Runs the query, for its first `rows` if the row executor takes it.
-    async fn start(&mut self, runtime: &Runtime, rows: Option<usize>) -> Result<()> {
+    async fn start(
+        &mut self,
+        runtime: &Runtime,
+        rows: Option<usize>,
+        txn: Option<&mut Transaction>,
+    ) -> Result<()> {
         let Run {
             query, params, ctx, ..
         } = &self.run;
+        let mut txn = txn.filter(|_| self.run.lends);
         let (query, ctx) = (
             &query.query,
             StatementContext {
@@ -424,25 +446,29 @@ impl TracedRows {
                 ..ctx.clone()
             },
         );
-        if let Some(rows) = rows.filter(|rows| *rows <= MAX_ASKED_ROWS)
-            && let Outcome::Rows(RowSource::Ready(first)) =
-                Box::pin(query.by_rows(params, &ctx, runtime).first(rows).run()).await?
-        {
-            self.asked = Some(rows).filter(|rows| first.len() == *rows);
-            self.found = Rows::new(RowSource::Ready(first), query);
-        } else {
-            self.asked = None;
-            self.found = Rows::new(runtime.execute(query, params, ctx).await?.rows, query);
+        if let Some(rows) = rows.filter(|rows| *rows <= MAX_ASKED_ROWS) {
+            let _loan = txn.as_deref_mut().map(|txn| ctx.lend(txn));
+            let request = query.by_rows(params, &ctx, runtime).first(rows);
+            if let Outcome::Rows(RowSource::Ready(first)) = Box::pin(request.run()).await? {
+                self.asked = Some(rows).filter(|rows| first.len() == *rows);
+                self.found = Rows::new(RowSource::Ready(first), query);
+                return Ok(());
+            }
         }
+        self.asked = None;
+        self.found = match txn {
+            Some(txn) => Box::pin(Rows::of(query, params, &self.run.ctx, txn, runtime)).await?,
+            None => Rows::new(runtime.execute(query, params, ctx).await?.rows, query),
+        };
         Ok(())
     }
 
     /// The query's next row. A later run has the same snapshot, but may give rows that sort alike in another order.
-    async fn unseen(&mut self, runtime: &Runtime) -> Result<Option<Row>> {
+    async fn unseen(&mut self, txn: &mut Transaction, runtime: &Runtime) -> Result<Option<Row>> {
         loop {
             match (self.found.next().await?, self.asked) {
                 (None, None) => return Ok(None),
-                (None, Some(rows)) => self.start(runtime, Some(rows * GROWTH)).await?,
+                (None, Some(rows)) => self.start(runtime, Some(rows * GROWTH), Some(txn)).await?,
                 (Some(row), asked) => {
                     let Some(seen) = &mut self.seen else {
                         return Ok(Some(row));
@@ -469,6 +495,13 @@ impl TracedRows {
 }
 
 impl Run {
+    fn key_now(&self, key: Key, txn: &Transaction) -> Result<Option<Key>> {
+        match &self.later {
+            Some(watch) => txn.follow_row(watch, key),
+            None => Ok(Some(key)),
+        }
+    }
+
     /// Locks the rows of tables that a row is made of.
     async fn lock(&self, txn: &mut Transaction, row: &[Datum]) -> Result<Locked> {
         let ctx = &self.ctx;
@@ -486,7 +519,12 @@ impl Run {
             let found = txn.lock_seen_row(&key, mode, policy, ctx.view.at).await;
             match found.map_err(|it| row_lock_error(it, policy, &ctx.catalog, &key))? {
                 // The query does not see what later statements have written.
-                LockedRow::Unchanged(Some(_)) if self.later && txn.has_written(&key)? => {
+                LockedRow::Unchanged(Some(_))
+                    if self.later.is_some() && txn.has_written(&key)? =>
+                {
+                    if self.key_now(key.clone(), txn)? != Some(key) {
+                        return Ok(Locked::Gone);
+                    }
                     locked = locked.max(Locked::Written);
                 }
                 LockedRow::Unchanged(Some(_)) => {}

@@ -264,7 +264,7 @@ impl<'a> Writer<'a> {
             {
                 return Err(self.duplicate_primary_key(prepared, &new));
             }
-            self.txn.delete(key.clone())?;
+            self.txn.delete_row(key, Some(&new_key))?;
         }
         let value = codec.encode_row(&new, self.xid())?;
         codec.set_xmin(&mut new, self.xid());
@@ -339,7 +339,7 @@ impl<'a> Writer<'a> {
         if prepared.table.primary_key.is_none() {
             self.ctx.row_ids.loads.forget(prepared.table.data_id);
         }
-        self.txn.delete(key.clone())?;
+        self.txn.delete_row(key, None)?;
         self.note_rows(prepared, Use::Delete, 1);
         self.change_entries(prepared, Some((key, old)), None)?;
         for index in ordered_indexes(prepared) {

@@ -16,6 +16,8 @@ pub enum Outline<'p> {
     /// With what is counted for it, and its inputs.
     Step(Box<PlanNode>, Option<Part>, Vec<Outline<'p>>),
     Query(&'p AnalyzedQuery, Option<&'p DirectQuery>),
+    /// A query of which about so many rows are asked for.
+    FirstRows(&'p AnalyzedQuery, usize),
     /// The way to the rows of a change.
     Scan(&'p AccessPath),
 }
@@ -51,6 +53,7 @@ impl<'p> Outline<'p> {
                 Some(*node)
             }
             Outline::Query(query, direct) => of_query(query).or_else(|| Some(direct?.explain())),
+            Outline::FirstRows(query, _) => of_query(query),
             Outline::Scan(path) => Some(path.explain_with_conditions(&[])),
         }
     }
@@ -65,7 +68,8 @@ impl Explainer<'_> {
         Box::pin(async move {
             match outline {
                 Outline::Step(node, part, inputs) => self.step(*node, part, inputs).await,
-                Outline::Query(query, direct) => self.query(query, direct).await,
+                Outline::Query(query, direct) => self.query(query, direct, usize::MAX).await,
+                Outline::FirstRows(query, rows) => self.query(query, None, rows).await,
                 Outline::Scan(path) => Ok((path.explain_for(self).await, Facts::new())),
             }
         })
@@ -109,6 +113,7 @@ impl Explainer<'_> {
         &mut self,
         query: &AnalyzedQuery,
         direct: Option<&DirectQuery>,
+        rows: usize,
     ) -> Result<(PlanNode, Facts)> {
         let run = (self.counts.as_mut()).and_then(|it| it.queries.remove(&query.address()));
         let QueryRun {
@@ -120,7 +125,10 @@ impl Explainer<'_> {
         let was_offered = choice.is_some();
         let choice = match choice {
             Some(choice) => choice,
-            None => Box::pin(query.by_rows(self.params, self.ctx, self.runtime).explain()).await?,
+            None => {
+                let request = query.by_rows(self.params, self.ctx, self.runtime);
+                Box::pin(request.first(rows).explain()).await?
+            }
         };
         let is_direct = |it: &&DirectQuery| match self.counts {
             Some(_) => batch_steps.is_none() && (!was_offered || choice.is_refused()),

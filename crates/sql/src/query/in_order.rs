@@ -204,6 +204,15 @@ pub(crate) fn leads_to_volatile_routine(plan: &LogicalPlan) -> bool {
     leads_to_call(plan, is_volatile_routine)
 }
 
+/// Whether a query, or a WITH query that it reads, has a call that does more than give a value.
+pub(crate) fn may_act(plan: &LogicalPlan) -> bool {
+    leads_to_call(plan, |it| {
+        it.waits() && it.volatility == Volatility::Volatile
+            || it.name == "pg_notify"
+            || settings::sets(it)
+    })
+}
+
 /// Whether a query, or a WITH query that it reads, takes or releases advisory locks.
 pub(crate) fn has_advisory_call(plan: &LogicalPlan) -> bool {
     leads_to_call(plan, ScalarFunction::is_advisory)

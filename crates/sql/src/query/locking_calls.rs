@@ -45,6 +45,11 @@ pub(crate) fn is_one(callee: &Callee) -> bool {
     callee.routine.oid == OID
 }
 
+/// Whether a FROM item is such a call.
+pub(crate) fn is_call(item: &ast::TableFactor) -> bool {
+    matches!(item, ast::TableFactor::Table { name, args: Some(args), .. } if subquery_of(name, &args.args).is_some())
+}
+
 /// The subquery of such a call.
 pub(super) fn subquery_of<'a>(
     function: &ast::ObjectName,

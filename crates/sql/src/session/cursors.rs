@@ -126,8 +126,12 @@ impl Session {
         self.ensure_active();
         self.begin_statement().await?;
         let ctx = self.statement_context(true)?;
-        let runtime = &self.instance.runtime;
-        let rows = Arc::new(traced).open(&ctx, runtime, params, None).await?;
+        let instance = Arc::clone(&self.instance);
+        let (traced, txn) = (Arc::new(traced), &mut self.active_mut()?.txn);
+        let later = Some(txn.watch_rows());
+        let rows = traced
+            .open(&ctx, &instance.runtime, params, txn, later)
+            .await?;
         Ok(Some(Source::Traced(columns, Box::new(rows))))
     }
 
@@ -154,7 +158,13 @@ impl Session {
     }
 
     /// Where the row is that WHERE CURRENT OF means. In a routine it may name a variable, which is among `params` then.
-    pub(super) fn current_row(&self, cursor: &str, params: &[Datum], table: &Table) -> Result<Key> {
+    /// `None`: the transaction has deleted it.
+    pub(super) fn current_row(
+        &self,
+        cursor: &str,
+        params: &[Datum],
+        table: &Table,
+    ) -> Result<Option<Key>> {
         let variable = self
             .routines
             .parameter_of(cursor)
@@ -164,7 +174,8 @@ impl Session {
             .map(|it| it.to_text(&SqlType::Text, self.format_context()));
         let cursor = named.as_deref().unwrap_or(cursor);
         let found = self.cursors.get(cursor).ok_or_else(|| no_cursor(cursor))?;
-        found.current_key(cursor, table.oid, &table.name)
+        let active = self.active.as_ref().ok_or_else(|| no_cursor(cursor))?;
+        found.current_key(cursor, table, &active.txn)
     }
 
     pub(super) async fn run_fetch(&mut self, fetch: &FetchStatement) -> Result<Response> {

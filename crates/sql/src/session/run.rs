@@ -304,7 +304,7 @@ impl Session {
                 && let Some((cursor, table)) = plan.cursor()
             {
                 let key = self.current_row(cursor, &params, table)?;
-                params.to_mut().push(Datum::Bytea(key));
+                params.to_mut().push(key.map_or(Datum::Null, Datum::Bytea));
             }
             let mut ctx = self.statement_context(false)?;
             ctx.profile = profile.map(|it| it.begin(&prepared, &params));

@@ -5,7 +5,7 @@
 //! leaves open which of these can go back. One with SCROLL keeps all, up to [`SCROLL_ROWS`].
 
 use super::listed::ListedCursor;
-use crate::catalog::descriptor::ObjectId;
+use crate::catalog::descriptor::Table;
 use crate::dml::TracedRows;
 use crate::query::{KeptRows, Runtime};
 use crate::response::{ResultColumn, RowCursor, RowSet};
@@ -154,24 +154,24 @@ impl Cursor {
         }
     }
 
-    /// Where the row of `table` is that WHERE CURRENT OF means.
-    pub fn current_key(&self, name: &str, table: ObjectId, shown: &str) -> Result<Key> {
+    /// Where the row of `table` is that WHERE CURRENT OF means. `None`: the transaction has deleted it.
+    pub fn current_key(&self, name: &str, table: &Table, txn: &Transaction) -> Result<Option<Key>> {
         let Some(row) = &self.current else {
             return Err(Error::new(
                 SqlState::INVALID_CURSOR_STATE,
                 format!("cursor \"{name}\" is not positioned on a row"),
             ));
         };
-        let key = match &self.rows {
-            Source::Traced(_, rows) => rows.query().key_of(table, row),
-            Source::Rows(_) => None,
-        };
-        key.ok_or_else(|| {
-            Error::new(
-                SqlState::INVALID_CURSOR_STATE,
-                format!("cursor \"{name}\" is not a simply updatable scan of table \"{shown}\""),
-            )
-        })
+        if let Source::Traced(_, rows) = &self.rows
+            && let Some(key) = rows.query().key_of(table.oid, row)
+        {
+            return rows.key_now(key, txn);
+        }
+        let shown = &table.name;
+        Err(Error::new(
+            SqlState::INVALID_CURSOR_STATE,
+            format!("cursor \"{name}\" is not a simply updatable scan of table \"{shown}\""),
+        ))
     }
 
     /// Moves, and gives the rows on the way.

@@ -110,8 +110,10 @@ impl Change {
                 }
             }
             Find::Current(_) => {
-                let Some((Datum::Bytea(key), params)) = params.split_last() else {
-                    return Err(Error::internal("a cursor's row without its key"));
+                let (key, params) = match params.split_last() {
+                    Some((Datum::Bytea(key), params)) => (key, params),
+                    Some((Datum::Null, _)) => return Ok(result),
+                    _ => return Err(Error::internal("a cursor's row without its key")),
                 };
                 let table = &plan.target.table;
                 // With ONLY, the cursor may stand on the row of a child.

@@ -98,7 +98,7 @@ impl Run {
     /// Sees all that is committed in its tables, but not what other parts of the same statement have written.
     pub(super) async fn now(&self, txn: &mut Transaction) -> Result<StatementContext> {
         let mut ctx = self.ctx.clone();
-        if self.later {
+        if self.later.is_some() {
             ctx.view.overlay = txn.overlay();
         }
         let read = Vec::from_iter(self.query.query.tables.iter().map(|(oid, _)| *oid));

@@ -5,7 +5,7 @@ use crate::direct::{AccessPath, Locator, Scalar};
 use crate::rows::cost;
 use crate::rows::planner::Planner;
 use crate::rows::relation::{Kind, Relation};
-use crate::rows::value::{Conditions, Value};
+use crate::rows::value::{Conditions, Value, with_slots};
 use std::sync::Arc;
 
 pub(super) struct Candidate {
@@ -46,7 +46,11 @@ impl Planner<'_> {
         let mut candidates = Vec::with_capacity(found.len());
         for mut found in found {
             let numbers = found.used.iter().chain(&found.narrowing);
-            let own: Conditions = numbers.map(|at| Arc::clone(&conditions[*at])).collect();
+            let mut own: Conditions = numbers.map(|at| Arc::clone(&conditions[*at])).collect();
+            own.extend(found.implied.iter().map(|part| {
+                let part = with_slots(part, |at| Scalar::Column(relation.slots.start + at));
+                Arc::new(Value::new(part, Vec::new()))
+            }));
             let by_conditions = self.selectivity(&own, relation, statistics.rows.max(1.0));
             let share = found
                 .path
