@@ -7,6 +7,7 @@
 use super::Catalog;
 use super::descriptor::{ObjectId, Sequence, Table, View, sequences_in};
 use super::reads::{Read, note};
+use super::routines::Routine;
 use super::row_types::{DERIVED_ID_STEP, relation_of_rows};
 use crate::query::type_names::kept_id;
 use imbl::OrdSet;
@@ -31,6 +32,8 @@ pub(super) enum Key {
     /// A database and the hash of a schema's name; or a schema and that of a type, a routine or a constraint of a table.
     /// Who looks one up compares the names.
     Name(ObjectId, u64),
+    /// A routine, by its database and the hash of its name.
+    Routine(ObjectId, u64),
     /// A sequence, by its table.
     OwnedBy(ObjectId),
     /// A table, by a sequence of one of its columns.
@@ -52,6 +55,10 @@ pub(super) enum Key {
 impl Key {
     pub fn name(parent: ObjectId, name: &str) -> Key {
         Key::Name(parent, FxBuildHasher.hash_one(name))
+    }
+
+    fn routine(database: ObjectId, name: &str) -> Key {
+        Key::Routine(database, FxBuildHasher.hash_one(name))
     }
 }
 
@@ -79,6 +86,18 @@ impl Catalog {
             .look_up(key)
             .filter_map(|it| self.materialized.get(&it));
         (plain.chain(materialized)).filter(move |it| it.database == database)
+    }
+
+    /// Those of all its schemas.
+    pub fn routines_named(
+        &self,
+        database: ObjectId,
+        name: &str,
+    ) -> impl Iterator<Item = &Arc<Routine>> {
+        let listed = self.look_up(Key::routine(database, name));
+        listed
+            .filter_map(|it| self.routine(it))
+            .filter(move |it| it.name == name)
     }
 
     pub fn tables_with_policies(&self, database: ObjectId) -> impl Iterator<Item = &Arc<Table>> {
@@ -173,7 +192,12 @@ impl Catalog {
             self.named_type(oid)
                 .map(|it| Key::name(it.schema, &it.name)),
         );
-        keys.extend(self.routine(oid).map(|it| Key::name(it.schema, &it.name)));
+        if let Some(it) = self.routine(oid) {
+            keys.extend([
+                Key::name(it.schema, &it.name),
+                Key::routine(it.database, &it.name),
+            ]);
+        }
         let owner = self.sequence(oid).and_then(|it| it.owned_by);
         keys.extend(owner.map(|(table, _)| Key::OwnedBy(table)));
         let named =

@@ -205,7 +205,10 @@ impl Binder<'_, '_> {
     fn bind_called_type(&self, call: &mut Function) {
         let (d, path) = (self.d, &self.d.statement.settings.search_path);
         if let Some((found, _)) = called_type(d.catalog, d.database, path, call)
-            && (d.catalog.routines(d.database)).all(|own| own.name != found.name)
+            && d.catalog
+                .routines_named(d.database, &found.name)
+                .next()
+                .is_none()
         {
             let kept = kept_name(&found.name, found.oid);
             call.name = vec![Ident::with_quote('"', kept.trim_matches('"'))].into();
@@ -265,10 +268,29 @@ impl Relabel<'_> {
         definition: &T,
         analyse: impl Fn(&T) -> Result<()>,
     ) -> Option<T> {
+        self.in_parts(definition, |it, constant| constant.replace_in(it), analyse)
+    }
+
+    /// The same for a definition of several trees. `replace` shows each of them to the constant, in turn.
+    pub fn in_parts<T: Clone>(
+        self,
+        definition: &T,
+        replace: impl Fn(&mut T, &mut NthConstant<'_>),
+        analyse: impl Fn(&T) -> Result<()>,
+    ) -> Option<T> {
+        let replace = |definition: &mut T, number, new| {
+            let mut constant = NthConstant {
+                before: Some(number),
+                old: self.old,
+                new,
+            };
+            replace(definition, &mut constant);
+            constant.before.is_none()
+        };
         let mut renamed = None;
         for number in 0.. {
             let mut probe = definition.clone();
-            if !replace(&mut probe, number, self.old, PROBE) {
+            if !replace(&mut probe, number, PROBE) {
                 break;
             }
             if analyse(&probe)
@@ -280,7 +302,7 @@ impl Relabel<'_> {
         let mut changed = definition.clone();
         // From the last on, for each one that is replaced counts no more.
         for number in renamed?.into_iter().rev() {
-            replace(&mut changed, number, self.old, self.new);
+            replace(&mut changed, number, self.new);
         }
         Some(changed)
     }
@@ -299,23 +321,32 @@ impl Relabel<'_> {
     }
 }
 
-/// Replaces `old` in the nth of the string constants that have it; false if there are not so many.
-fn replace<T: VisitMut>(definition: &mut T, nth: usize, old: &str, new: &str) -> bool {
-    let mut seen = 0;
-    syntax::walk::expressions_mut(definition, |part| {
-        if let Expr::Value(value) | Expr::TypedString(TypedString { value, .. }) = part
-            && let Some(text) = crate::query::literals::string_value(&value.value)
-            && let Some(text) = replaced(text, old, new)
-        {
-            if seen == nth {
-                value.value = syntax::string_constant(text);
+/// One of the string constants that have `old`, in which that is to be replaced.
+pub(super) struct NthConstant<'a> {
+    /// How many come before it in the trees that are left. `None`: it was found.
+    before: Option<usize>,
+    old: &'a str,
+    new: &'a str,
+}
+
+impl NthConstant<'_> {
+    pub fn replace_in<T: VisitMut>(&mut self, tree: &mut T) {
+        let _ = syntax::walk::expressions_mut(tree, |part| {
+            let Some(before) = self.before else {
                 return ControlFlow::Break(());
+            };
+            if let Expr::Value(value) | Expr::TypedString(TypedString { value, .. }) = part
+                && let Some(text) = crate::query::literals::string_value(&value.value)
+                && let Some(text) = replaced(text, self.old, self.new)
+            {
+                self.before = before.checked_sub(1);
+                if before == 0 {
+                    value.value = syntax::string_constant(text);
+                }
             }
-            seen += 1;
-        }
-        ControlFlow::Continue(())
-    })
-    .is_break()
+            ControlFlow::Continue(())
+        });
+    }
 }
 
 /// `None`: the text is neither `old` nor an array with that element.

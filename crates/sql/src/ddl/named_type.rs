@@ -221,7 +221,7 @@ async fn rename_label(
     let tables: Vec<ObjectId> = tables.collect();
     let views = d.catalog.views(named.database);
     let views = views
-        .filter(|view| label.may_be_in(&view.query))
+        .filter(|view| (view.defaults.values().chain([&view.query])).any(|it| label.may_be_in(it)))
         .map(|v| v.oid);
     let views: Vec<ObjectId> = views.collect();
     let (mut changed_tables, mut changed_views) = (Vec::new(), Vec::new());
@@ -235,15 +235,13 @@ async fn rename_label(
     }
     for view in views {
         let view = d.lock_view(view).await?;
-        let before = Arc::clone(d.catalog);
-        let analyse = |query: &_| d.analyser.query(&before, query).map(drop);
-        if let Some(query) = label.within(&parse_query(&view.query)?, analyse) {
-            let mut changed = (*view).clone();
-            changed.query = query.to_string();
+        let mut changed = relabel_view(d, &view, label)?;
+        if changed != *view {
             changed.version += 1;
             changed_views.push(changed);
         }
     }
+    let changed_routines = super::routine::labels::relabelled(d, label).await?;
     super::domain::rename_label(d, label).await?;
     d.put(Descriptor::Type(named))?;
     for mut table in changed_tables {
@@ -255,10 +253,28 @@ async fn rename_label(
         }
         d.put_table(table)?;
     }
+    for routine in changed_routines {
+        d.put_unchecked(Descriptor::Routine(routine))?;
+    }
     for view in changed_views {
         d.put(Descriptor::View(view))?;
     }
     Ok("ALTER TYPE")
+}
+
+fn relabel_view(d: &DdlContext<'_>, view: &View, label: Relabel<'_>) -> Result<View> {
+    let mut changed = view.clone();
+    let analyse = |query: &_| d.analyser.query(d.catalog, query).map(drop);
+    if let Some(query) = label.within(&parse_query(&view.query)?, analyse) {
+        changed.query = query.to_string();
+    }
+    for (position, text) in &mut changed.defaults {
+        let target = Some(&view.columns[*position].1);
+        label.in_text(text, |it| {
+            d.analyser.expression(d.catalog, None, it, target).map(drop)
+        })?;
+    }
+    Ok(changed)
 }
 
 /// An error if an index or a generated column casts the enum to another type: what they have stored would keep the old name.
@@ -307,10 +323,14 @@ fn has_text(table: &Table, label: Relabel<'_>) -> bool {
         texts.into_iter().flatten()
     });
     let keys = table.indexes.iter().flat_map(|index| &index.columns);
-    let keys = keys.filter_map(|column| match &column.key {
-        IndexKey::Expression(text, _) => Some(text),
-        IndexKey::Column(_) => None,
-    });
+    let parts = table.partitioning.iter().flat_map(|it| &it.keys);
+    let keys = keys
+        .map(|it| &it.key)
+        .chain(parts)
+        .filter_map(|key| match key {
+            IndexKey::Expression(text, _) => Some(text),
+            IndexKey::Column(_) => None,
+        });
     let predicates = table.indexes.iter().filter_map(|i| i.predicate.as_ref());
     let checks = table.checks.iter().map(|check| &check.expression);
     let policies = table.row_security.policies.iter();
@@ -377,6 +397,11 @@ fn relabel_table(
             if let IndexKey::Expression(text, sql_type) = &mut column.key {
                 relabel(text, Some(table), Some(sql_type))?;
             }
+        }
+    }
+    for key in changed.partitioning.iter_mut().flat_map(|it| &mut it.keys) {
+        if let IndexKey::Expression(text, sql_type) = key {
+            relabel(text, Some(table), Some(sql_type))?;
         }
     }
     for policy in &mut changed.row_security.policies {

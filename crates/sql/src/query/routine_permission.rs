@@ -43,7 +43,7 @@ pub(crate) fn mark_bound(catalog: &Catalog, database: ObjectId, call: &mut ast::
     };
     let folded = super::names::fold(name);
     let is_trusted = |role| catalog.role(role).is_some_and(|role| role.superuser);
-    let namesakes = || catalog.routines(database).filter(|it| it.name == folded);
+    let namesakes = || catalog.routines_named(database, &folded);
     if namesakes().any(|it| !is_trusted(it.owner)) {
         *call = vec![ast::Ident::new("pg_catalog"), name.clone()].into();
     } else if super::type_names::kept_id(&folded).is_some() || namesakes().next().is_some() {

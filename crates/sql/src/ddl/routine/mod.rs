@@ -7,6 +7,7 @@ mod call_binding;
 pub(super) mod create;
 pub(super) mod dependents;
 pub(super) mod kept_calls;
+pub(super) mod labels;
 pub(super) mod standard_body;
 
 use super::names::{ident, object_name};

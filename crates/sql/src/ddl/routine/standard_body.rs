@@ -6,6 +6,7 @@ use crate::catalog::Catalog;
 use crate::catalog::descriptor::{Descriptor, ObjectId, Table};
 use crate::catalog::routines::Routine;
 use crate::context::StatementContext;
+use crate::ddl::definition_types::NthConstant;
 use crate::ddl::view_text::Moved;
 use crate::ddl::{DdlContext, definition_types, short_names, view};
 use crate::query::names::{object_name, output_name};
@@ -24,6 +25,7 @@ pub(super) enum Edit<'a, 'd> {
     Alias(KeptName<'a>),
     Items(Items<'a>),
     Shorten(&'a StatementContext),
+    Label(&'a mut NthConstant<'d>),
 }
 
 /// Of a new routine, with the calls that planning its body has found.
@@ -273,6 +275,10 @@ impl Edit<'_, '_> {
             }
             Edit::Shorten(ctx) => {
                 short_names::shorten(ctx, &mut tree);
+                Ok(tree.to_string())
+            }
+            Edit::Label(constant) => {
+                constant.replace_in(&mut tree);
                 Ok(tree.to_string())
             }
             Edit::Follow(moved) => {
