@@ -1,6 +1,7 @@
 //! A table made ready for writing: its expressions compiled, its keys laid out.
 
 mod foreign_keys;
+mod ruled_actions;
 mod values;
 
 pub(crate) use foreign_keys::path_to_key;

@@ -1,5 +1,6 @@
 //! The foreign keys of a table and those that refer to it, each with the way to the rows on its other side.
 
+use super::ruled_actions;
 use crate::catalog::descriptor::{ForeignKey, ObjectId, Table};
 use crate::context::StatementContext;
 use crate::direct::Scalar;
@@ -10,10 +11,12 @@ use crate::dml::key_types::Link;
 use crate::dml::routing::Routing;
 use crate::functions::comparison::Comparison;
 use crate::query::planner::Planner;
+use crate::routines::Callee;
 use crate::table_codec::{Access, TableCodec};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use types::routine::Event;
 use types::{Datum, Result, SqlType};
 
 /// A foreign key of this table, with the way to the row it points to. The key's values are the
@@ -60,6 +63,9 @@ pub struct Incoming {
     parent: Arc<Table>,
     /// Its parameters are those of `Link::in_child`.
     pub path: AccessPath,
+    /// The actions that meet rules: see `ruled_actions`.
+    pub ruled_on_delete: Option<Arc<Callee>>,
+    pub ruled_on_update: Option<Arc<Callee>>,
 }
 
 impl Incoming {
@@ -109,13 +115,18 @@ pub(super) fn incoming_keys(planner: &Planner<'_>, table: &Arc<Table>) -> Result
                     // The index of a reference that few rows have often leaves out its NULLs.
                     path = path.or_derived(Definitions::of(planner, child), &[]);
                 }
+                let declaring = catalog.declaring(child, key.oid);
+                let ruled =
+                    |event| ruled_actions::function(planner, key, [child, declaring], event);
                 incoming.push(Incoming {
+                    ruled_on_delete: ruled(Event::Delete)?,
+                    ruled_on_update: ruled(Event::Update)?,
                     key: ForeignKey {
                         referenced_columns: table.positions_of(referenced, &key.referenced_columns),
                         ..key.clone()
                     },
                     child: child.clone(),
-                    declaring: Arc::clone(catalog.declaring(child, key.oid)),
+                    declaring: Arc::clone(declaring),
                     parent: Arc::clone(table),
                     path,
                 });

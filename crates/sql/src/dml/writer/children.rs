@@ -9,6 +9,7 @@ use crate::direct::cursor::Reader;
 use crate::direct::query::matches;
 use crate::dml::prepared::{Incoming, Prepared};
 use crate::dml::{MAX_RESTARTS, key_types, violations};
+use crate::routines::Callee;
 use std::sync::Arc;
 use txn::LockedRow;
 use txn::kv::{Isolation, Key, LockMode, Span};
@@ -76,6 +77,18 @@ impl Writer<'_> {
         if children.is_empty() {
             return Ok(());
         }
+        let ruled = match &new {
+            Some(_) => &incoming.ruled_on_update,
+            None => &incoming.ruled_on_delete,
+        };
+        if let Some(function) = ruled {
+            let cascaded = new
+                .as_ref()
+                .filter(|_| action == ReferentialAction::Cascade);
+            Box::pin(self.act_by_rules(incoming, function, &values, cascaded)).await?;
+            // PostgreSQL leaves those that a rule has kept without their parent.
+            return self.require_no_orphans(parent, incoming, &values).await;
+        }
         match action {
             ReferentialAction::NoAction if self.has_heir(incoming, &values).await? => Ok(()),
             ReferentialAction::NoAction | ReferentialAction::Restrict => {
@@ -114,15 +127,51 @@ impl Writer<'_> {
                     }
                 }
                 // The default may be the very key that has gone.
-                if action == ReferentialAction::SetDefault
-                    && !self.children(incoming, &values).await?.is_empty()
-                    && !self.has_heir(incoming, &values).await?
-                {
-                    return Err(self.still_referenced(parent, incoming, &values));
+                if action == ReferentialAction::SetDefault {
+                    self.require_no_orphans(parent, incoming, &values).await?;
                 }
                 Ok(())
             }
         }
+    }
+
+    /// 23503 if rows still refer to these values after an action, and no row has them.
+    async fn require_no_orphans(
+        &mut self,
+        parent: &Prepared,
+        incoming: &Incoming,
+        values: &[Datum],
+    ) -> Result<()> {
+        match self.children(incoming, values).await?.is_empty()
+            || self.has_heir(incoming, values).await?
+        {
+            true => Ok(()),
+            false => Err(self.still_referenced(parent, incoming, values)),
+        }
+    }
+
+    /// `cascaded`: the parent whose new key the children get.
+    async fn act_by_rules(
+        &mut self,
+        incoming: &Incoming,
+        function: &Arc<Callee>,
+        values: &[Datum],
+        cascaded: Option<&Row>,
+    ) -> Result<()> {
+        let link = incoming.link();
+        let Some(mut arguments) = link.in_child(values).map(Vec::from) else {
+            return Ok(());
+        };
+        if let Some(parent) = cascaded {
+            for (own, at) in (link.key.columns.iter()).zip(&link.key.referenced_columns) {
+                let (own, other) = (&link.child.columns[*own], &link.parent.columns[*at]);
+                let value = parent[*at].clone();
+                arguments.push(key_types::cascaded(value, &own.sql_type, &other.sql_type)?);
+            }
+        }
+        let _depth = WithinAction::enter(self.ctx);
+        let _loan = self.ctx.lend(self.txn);
+        self.ctx.call(function, arguments, None).await.map(drop)
     }
 
     /// Whether a routine of this statement has dropped the child table. 55006 if one has changed it, or has made another table refer to
@@ -272,7 +321,9 @@ impl Writer<'_> {
             Event::Update
         };
         let set = &target.table.positions_of(&child.table, set);
-        self.begin_action(target, event, set).await?;
+        if !target.triggers.is_empty() || target.routing.is_some() {
+            Box::pin(self.begin_event(target, event, set)).await?;
+        }
         self.set_by_action = (!deletes).then(|| (Arc::clone(&target.table), set.clone()));
         for (number, key) in keys.iter().cloned().enumerate() {
             self.ctx.pace().await?;
@@ -336,19 +387,6 @@ impl Writer<'_> {
         }
         self.set_by_action = None;
         Ok(is_gone)
-    }
-
-    async fn begin_action(&mut self, target: &Prepared, event: Event, set: &[usize]) -> Result<()> {
-        if (target.table.rules.iter()).any(|it| it.is_for(event, self.ctx.settings.is_replica)) {
-            return Err(Error::unsupported(format!(
-                "the action of a foreign key on table \"{}\", which has a rule for it,",
-                target.table.name
-            )));
-        }
-        if !target.triggers.is_empty() || target.routing.is_some() {
-            Box::pin(self.begin_event(target, event, set)).await?;
-        }
-        Ok(())
     }
 
     /// Queues the checks of all foreign keys of a row that was written.
