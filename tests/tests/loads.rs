@@ -424,6 +424,25 @@ async fn freeze_wants_a_table_that_is_new_since_the_last_savepoint() {
 }
 
 #[tokio::test]
+async fn a_view_takes_a_copy_by_its_trigger() {
+    let (world, mut client, _) = empty_table("int").await;
+    client.ok("CREATE VIEW o AS SELECT id, name FROM t").await;
+    assert!(copied(&mut client, "FORMAT csv", "1,a\n").await[0].starts_with("42809"));
+    let definitions = "CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN
+            IF NEW.id IN (SELECT id FROM t) THEN RETURN NULL; END IF;
+            INSERT INTO t VALUES (upper(NEW.name), NEW.id); RETURN NEW; END$$;
+        CREATE TRIGGER f INSTEAD OF INSERT ON o FOR EACH ROW EXECUTE FUNCTION f()";
+    client.ok(definitions).await;
+    let said = copied(&mut client, "FORMAT csv", "1,a\n2,b\n1,c\n").await;
+    assert_eq!(said, ["COPY 2"]);
+    assert_eq!(
+        client.ok("SELECT name FROM o ORDER BY id").await,
+        ["A", "B"]
+    );
+    world.end().await;
+}
+
+#[tokio::test]
 async fn after_triggers_of_a_copy_see_all_its_rows() {
     let (world, mut client, _) = empty_table("int").await;
     let definitions = "CREATE TABLE seen (n bigint);

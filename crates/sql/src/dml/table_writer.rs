@@ -209,7 +209,11 @@ impl TableWriter {
     }
 
     async fn write_run(&mut self, writer: &mut Writer<'_>, run: &mut Run) -> Result<()> {
-        let inserted = (writer.insert_all(&self.target, std::mem::take(&mut run.rows))).await;
+        let rows = std::mem::take(&mut run.rows);
+        let inserted = match self.target.is_view {
+            true => Ok(rows),
+            false => writer.insert_all(&self.target, rows).await,
+        };
         self.row_in_turn = (writer.failed_row).and_then(|at| run.numbers.get(at).copied());
         run.numbers.clear();
         run.written += inserted?.len() as u64;

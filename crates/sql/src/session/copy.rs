@@ -20,6 +20,7 @@ use futures::future::BoxFuture;
 use sqlparser::ast;
 use std::sync::Arc;
 use syntax::{CopyDirection, CopyKind, CopySource, CopyStatement};
+use types::routine::Event;
 use types::{Error, Result, Row, SqlState};
 
 /// Rows that are written in one go: enough that the set-up of a batch costs nothing.
@@ -94,15 +95,9 @@ impl Session {
             return Err(Error::syntax("a query cannot be copied into"));
         };
         let encoding = self.copy_encoding(&copy.options)?;
-        let table = self.copy_table(schema.as_deref(), table)?;
+        let table = copy_target(self.relation(schema.as_deref(), table)?, table)?;
         let lock_key = crate::table_codec::writer_lock_key(&table, self.instance.region.as_deref());
         self.admit_writes("COPY FROM", std::iter::once(&lock_key[..]))?;
-        if table.materialized.is_some() {
-            return Err(Error::new(
-                SqlState::WRONG_OBJECT_TYPE,
-                format!("cannot copy to materialized view \"{}\"", table.name),
-            ));
-        }
         let policy = self.wait_policy();
         // Partitions may be attached while a lock is waited for. The catalog in which none is left to lock is the one to write by.
         let (mut left, mut locked) = (vec![table.oid], std::collections::BTreeSet::new());
@@ -119,10 +114,8 @@ impl Session {
                 break catalog;
             }
         };
-        let table = catalog
-            .table(table.oid)
-            .cloned()
-            .ok_or_else(|| vanished(&table.name))?;
+        let now = catalog.relation(table.oid);
+        let table = copy_target(now.ok_or_else(|| vanished(&table.name))?, &table.name)?;
         let places = copy_columns(&table, columns)?;
         let rights = self.expr_settings.authority.rights(&catalog);
         rights.require_columns(table.object(), Privileges::INSERT, &places)?;
@@ -201,21 +194,6 @@ impl Session {
             writer.take_only(&planner, condition)?;
         }
         Ok(writer)
-    }
-
-    pub(super) fn copy_table(&self, schema: Option<&str>, name: &str) -> Result<Arc<Table>> {
-        match self.relation(schema, name)? {
-            Relation::Table(table) => Ok(table),
-            Relation::View(_) => Err(Error::new(
-                SqlState::WRONG_OBJECT_TYPE,
-                format!("cannot copy view \"{name}\""),
-            )
-            .hint("Try the COPY (SELECT ...) TO variant.")),
-            _ => Err(Error::new(
-                SqlState::WRONG_OBJECT_TYPE,
-                format!("cannot copy relation \"{name}\""),
-            )),
-        }
     }
 
     /// CopyData. After an error the COPY is over: what the client still sends of it means nothing.
@@ -411,6 +389,23 @@ impl CopyIn {
         if let Some(mut running) = self.running.take() {
             running.outcome = written.as_ref().map(|()| self.rows).map_err(|it| it.state);
         }
+    }
+}
+
+/// A view is written by its INSTEAD OF trigger.
+fn copy_target(relation: Relation, name: &str) -> Result<Arc<Table>> {
+    let refused = |kind| {
+        let message = format!("cannot copy to {kind} \"{name}\"");
+        Error::new(SqlState::WRONG_OBJECT_TYPE, message)
+    };
+    match relation {
+        Relation::Table(table) if table.materialized.is_none() => Ok(table),
+        Relation::View(view) if view.has_instead_of(Event::Insert) => {
+            Ok(Arc::new(view.as_target()))
+        }
+        Relation::View(_) => Err(refused("view")
+            .hint("To enable copying to a view, provide an INSTEAD OF INSERT trigger.")),
+        other => Err(refused(other.kind())),
     }
 }
 

@@ -4,6 +4,7 @@ use super::Session;
 use super::copy::copy_columns;
 use super::prepared::Prepared;
 use crate::arrow_bridge::datum_at;
+use crate::catalog::Relation;
 use crate::catalog::descriptor::ObjectId;
 use crate::copy::encode::Encoder;
 use crate::files::FileAccess;
@@ -55,12 +56,14 @@ impl Session {
                 table,
                 columns,
             } => {
-                let table = self.copy_table(schema.as_deref(), table)?;
-                if table.foreign.is_some() {
-                    let message = format!("cannot copy from foreign table \"{}\"", table.name);
-                    return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message)
-                        .hint("Try the COPY (SELECT ...) TO variant."));
-                }
+                let table = match self.relation(schema.as_deref(), table)? {
+                    Relation::Table(table) if table.foreign.is_none() => table,
+                    other => {
+                        let message = format!("cannot copy from {} \"{table}\"", other.kind());
+                        return Err(Error::new(SqlState::WRONG_OBJECT_TYPE, message)
+                            .hint("Try the COPY (SELECT ...) TO variant."));
+                    }
+                };
                 let places = copy_columns(&table, columns)?;
                 let names: Vec<String> = places
                     .iter()
