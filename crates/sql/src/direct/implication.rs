@@ -346,7 +346,7 @@ fn strict_operands(condition: &Scalar) -> impl Iterator<Item = &Scalar> {
             function,
             arguments,
             ..
-        } if function.strict => arguments.iter().collect(),
+        } if function.strict || function.name == "op = any" => arguments.iter().collect(),
         _ => Vec::new(),
     };
     operands.into_iter().chain([condition])

@@ -33,6 +33,8 @@ pub(super) const PATIENCE: f64 = 3.0;
 const MANY_SCANS: usize = 8;
 /// Work that may be done on the thread of a session.
 pub(super) const SHORT_WORK: f64 = 2000.0;
+/// A query is not planned a second time to spare less.
+const WORTH_PLANNING: f64 = 500.0;
 /// What DataFusion is taken to need for a recursion: it plans and reads anew for each round.
 const RECURSION_WORK: f64 = 2_000_000.0;
 /// A plan that cannot be given up after its calls is not chosen for more, whatever DataFusion would take. It is for up to so much where
@@ -434,9 +436,10 @@ impl RowPlans {
         if self.tables().scans >= MANY_SCANS {
             ctx.env.spawn.make_way().await;
         }
-        let planner = |runs_bodies, keeps_sets| Planner {
+        let planner = |runs_bodies, keeps_sets, has_few_loops| Planner {
             runs_bodies,
             keeps_sets,
+            has_few_loops,
             ctx,
             // A generic plan has none.
             params: request.params.get(..types.len()).unwrap_or_default(),
@@ -451,7 +454,15 @@ impl RowPlans {
             _ => request.rows,
         };
         let plan = |runs_bodies, keeps_sets| {
-            planner(runs_bodies, keeps_sets).plan(&self.bound, types, rows)
+            let plan = |few| planner(runs_bodies, keeps_sets, few).plan(&self.bound, types, rows);
+            let first = plan(false)?;
+            // Subqueries are planned before the rows around them are known.
+            let second =
+                (first.work_for_loops > WORTH_PLANNING.max(first.work / 2.0)).then(|| plan(true));
+            match second {
+                Some(Ok(second)) if second.work < first.work / 2.0 => Ok(second),
+                _ => Planned::Ok(first),
+            }
         };
         // A function that is called chooses an executor for itself.
         let mut plan = match self.tables().has_bodies.then(|| plan(true, false)) {

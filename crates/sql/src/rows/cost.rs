@@ -37,6 +37,8 @@ pub const BATCH_STEP: f64 = 200.0;
 pub const BATCH_ROW: f64 = 0.03;
 /// DataFusion: having the session call a function for each row, of which there are taken to be a thousand.
 pub const BATCH_CALLS: f64 = 20_000.0;
+/// DataFusion: giving rows in another order than PostgreSQL always has for them. That is worth two seconds.
+pub const BATCH_DISORDER: f64 = 2_000_000.0;
 /// DataFusion: planning with a byte of a large constant, which it prints into the names of expressions.
 pub const BATCH_BYTE: f64 = 0.15;
 /// DataFusion: copying a large constant for every few rows, as a multiple of all work by rows.

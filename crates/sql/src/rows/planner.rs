@@ -41,6 +41,8 @@ pub struct Plan {
     /// What it is expected to take, and what DataFusion would.
     pub work: f64,
     pub batch_work: f64,
+    /// See [`Made::work_for_loops`].
+    pub work_for_loops: f64,
     assumed: Vec<Assumption>,
 }
 
@@ -83,6 +85,8 @@ pub struct Planner<'a> {
     pub runs_bodies: bool,
     /// Sets of volatile routines in FROM are values that are made once: see `bind::volatile`.
     pub keeps_sets: bool,
+    /// Subqueries are planned for few outer rows.
+    pub has_few_loops: bool,
     pub made: Made,
 }
 
@@ -111,11 +115,19 @@ pub struct Made {
     pub fields: Option<(Slot, Vec<Slot>)>,
     /// A body runs for each row of something.
     pub repeats_bodies: bool,
+    /// What subqueries do once for all outer rows, as if those were many.
+    pub work_for_loops: f64,
     /// Steps of the bound plan, and alternatives that were looked at.
     pub steps: usize,
     pub alternatives: usize,
-    /// How many limits lie above the step that is being bound.
+    /// How many limits lie above the step that is being bound, and how many sorts.
     pub limits: usize,
+    pub sorts: usize,
+    /// Subqueries that run for each row.
+    pub correlated: usize,
+    /// One is in a select list over a series, an array or the like, whose order clients expect without ORDER BY. DataFusion would
+    /// make a join of it, which loses that.
+    pub shows_order: bool,
     /// How many barriers lie above the relation that is being planned.
     pub barriers: usize,
     /// The slots of draws, but for those in what is sure to run only once.
@@ -188,6 +200,8 @@ impl Planner<'_> {
             batch_tests,
             batch_sorts,
             assumed,
+            work_for_loops,
+            shows_order,
             ..
         } = self.made;
         let tested = |(table, work): (&Slot, &f64)| Some(batch_rows.get(table)? * work);
@@ -200,6 +214,7 @@ impl Planner<'_> {
             + batch_tests.iter().filter_map(tested).sum::<f64>()
             + batch_sorts.values().sum::<f64>()
             + calls.as_ref().map_or(0.0, |_| output.node.call_work(1.0))
+            + f64::from(u8::from(shows_order)) * cost::BATCH_DISORDER
             + output.pair_work;
         Ok(Plan {
             output,
@@ -213,6 +228,7 @@ impl Planner<'_> {
             calls,
             work,
             batch_work,
+            work_for_loops,
             assumed,
         })
     }

@@ -64,9 +64,7 @@ fn beside(
     let shown = left.schema().columns().into_iter().map(Expr::Column);
     let mut all: Vec<Expr> = shown.clone().collect();
     all.push(call.alias(rows.clone()));
-    let with_rows = LogicalPlanBuilder::from(left.clone())
-        .project(all)?
-        .build()?;
+    let with_rows = projected(left.clone(), all)?;
     let mut parts: Vec<Expr> = shown.clone().collect();
     let mut arrays = Vec::with_capacity(lists.len());
     for (number, list) in lists.iter().enumerate() {
@@ -82,8 +80,13 @@ fn beside(
     for (array, (qualifier, field)) in arrays.iter().zip(shown_as.iter()) {
         named.push(Expr::Column(array.clone()).alias_qualified(qualifier.cloned(), field.name()));
     }
-    let parts = LogicalPlanBuilder::from(with_rows).project(parts)?;
-    unnested(parts, arrays, keep)?.project(named)?.build()
+    let parts = LogicalPlanBuilder::from(projected(with_rows, parts)?);
+    projected(unnested(parts, arrays, keep)?.build()?, named)
+}
+
+/// The builder's `project` would walk the whole input for each column.
+fn projected(input: LogicalPlan, items: Vec<Expr>) -> DfResult<LogicalPlan> {
+    Projection::try_new(items, Arc::new(input)).map(LogicalPlan::Projection)
 }
 
 /// If [`rows_beside`] has made the plan: its `left`, `query` and `keep`.

@@ -26,6 +26,8 @@ const FOR_ARROW: [&str; 2] = ["float_order", "maybe_null"];
 
 /// How often a correlated subquery is taken to run.
 const SUBQUERY_LOOPS: f64 = 20.0;
+/// The same in a second try. A table without an index is still worth hashing for so many.
+const FEW_SUBQUERY_LOOPS: f64 = 2.0;
 
 const UNKNOWN: &str = "an expression of another kind";
 
@@ -265,6 +267,8 @@ impl Planner<'_> {
         let mut demand = Demand {
             loops: if relation.reads.is_empty() || is_of_round {
                 1.0
+            } else if self.has_few_loops {
+                FEW_SUBQUERY_LOOPS
             } else {
                 SUBQUERY_LOOPS
             },
@@ -284,7 +288,12 @@ impl Planner<'_> {
         let output = match relation.reads.is_empty() {
             true => self.run_once((relation, columns), demand)?,
             false if is_of_round => self.run_again((relation, columns), demand)?,
-            false => Arc::new(self.output((relation, columns), demand)?),
+            false => {
+                let output = self.output((relation, columns), demand)?;
+                self.made.correlated += 1;
+                self.made.work_for_loops += output.node.estimate.once;
+                Arc::new(output)
+            }
         };
         Ok(Subquery {
             slot: self.slot(sql_type, Origin::Computed),

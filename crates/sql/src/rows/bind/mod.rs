@@ -91,10 +91,16 @@ impl Planner<'_> {
             }
             LogicalPlan::Projection(projection) => {
                 let (input, scope) = self.scoped(&projection.input)?;
-                self.project(input, &projection.expr, &scope)
+                let is_list = !input.has_table() && self.made.sorts == 0;
+                let before = self.made.correlated;
+                let bound = self.project(input, &projection.expr, &scope);
+                self.made.shows_order |= is_list && self.made.correlated > before;
+                bound
             }
             LogicalPlan::Sort(sort) if sort.fetch.is_none() => {
+                self.made.sorts += 1;
                 let (input, scope) = self.scoped(&sort.input)?;
+                self.made.sorts -= 1;
                 Ok((self.sort(input, &sort.expr, &scope)?.0, scope.1))
             }
             LogicalPlan::Limit(limit) => {

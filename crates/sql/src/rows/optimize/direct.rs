@@ -38,6 +38,7 @@ pub async fn estimate_scan(
         .map(|at| Origin::Table(Arc::clone(&statistics), at));
     let planner = Planner {
         keeps_sets: false,
+        has_few_loops: false,
         ctx,
         params,
         statistics: &[],
