@@ -98,8 +98,8 @@ struct Entry {
     /// An analysis is waiting: its delay.
     planned: Option<Duration>,
     rests_until_micros: i64,
-    /// Of large indexes that have to be counted, by their ids, with the analysis that was the last then.
-    index_sizes: FxHashMap<u16, (store::Analysed, sizes::Size)>,
+    /// By the ids of indexes. `None`: of the rows.
+    sizes: FxHashMap<Option<u16>, sizes::Kept>,
 }
 
 /// What an analysis has found, with its table as it was then.
@@ -325,7 +325,7 @@ impl Instance {
             read_micros,
             changes,
             changes_seen: 0,
-            index_sizes: FxHashMap::default(),
+            sizes: FxHashMap::default(),
             ..*entry
         };
         statistics.version.fetch_add(1, Relaxed);

@@ -2,7 +2,9 @@
 //!
 //! What is small is counted by reading it. Of what is larger than [`COUNTED_BYTES`] the last analysis tells: it has seen the bytes of all
 //! rows, and their number stands for that of an index's entries, whose size is the mean of those at both ends. If there is no analysis that
-//! fits, one is waited for, which all nodes then have. An index that has not one entry for each row is read once after each analysis.
+//! fits, one is waited for, which all nodes then have. An index that has not one entry for each row is always read.
+//!
+//! A size of more than a page is [`Kept`] until the table is analysed again, or this node has changed a part of its rows.
 
 use super::store::{self, Analysed};
 use crate::catalog::descriptor::Table;
@@ -23,6 +25,9 @@ const COUNTED_BYTES: u64 = 4 << 20;
 /// Read in one step. A page is also the sample of one end.
 const PAGE_ROWS: usize = 1024;
 const PAGE_BYTES: usize = 1 << 20;
+/// The share of a table's rows that may be changed while a size is kept: one that was counted, and a larger one.
+const FEW_CHANGES: f64 = 0.01;
+const MANY_CHANGES: f64 = 0.1;
 /// Between two looks at an analysis that is waited for.
 const POLL: Duration = Duration::from_millis(20);
 
@@ -32,6 +37,14 @@ pub(crate) struct Size {
     entries: u64,
     pub key_bytes: u64,
     pub value_bytes: u64,
+}
+
+/// A size, with the last analysis and this node's changes since that when it was found.
+#[derive(Clone, Copy)]
+pub(super) struct Kept {
+    size: Size,
+    analysed: Analysed,
+    changes: u64,
 }
 
 /// Counts spans page by page.
@@ -139,30 +152,64 @@ pub(crate) async fn size(
     view: &ReadView,
     session: &SessionContext,
 ) -> Result<Size> {
-    let mut counter = Counter::new(codec, access, view, session);
-    if counter.read(Size::fills_a_page).await? {
-        return Ok(counter.seen);
-    }
     let table = codec.table();
     let (instance, _) = session.effects.session()?;
     let entry = instance.runtime.statistics.entry(table);
-    let mut analysed = store::analysed(&view.shards, table.data_id).await?;
+    let id = match access {
+        Access::Primary => None,
+        Access::Secondary(index) => Some(table.indexes[index].id),
+    };
+    let (kept, changes) = {
+        let entry = entry.lock();
+        (entry.sizes.get(&id).copied(), entry.changes)
+    };
+    let has_own_writes = codec.spans(access).iter().any(|it| view.has_own_writes(it));
+    if let Some(kept) = kept.filter(|_| !has_own_writes) {
+        let share = match kept.size.bytes() > COUNTED_BYTES {
+            true => MANY_CHANGES,
+            false => FEW_CHANGES,
+        };
+        if changes.abs_diff(kept.changes) as f64 <= share * kept.analysed.rows
+            && store::analysed(&view.shards, table.data_id).await? == Some(kept.analysed)
+        {
+            return Ok(kept.size);
+        }
+    }
+    let mut counter = Counter::new(codec, access, view, session);
+    if counter.read(Size::fills_a_page).await? {
+        entry.lock().sizes.remove(&id);
+        return Ok(counter.seen);
+    }
+    let analysed = store::analysed(&view.shards, table.data_id).await?;
+    let size = beyond_a_page(codec, access, counter, analysed).await?;
+    if let Some(analysed) = analysed.filter(|_| !has_own_writes) {
+        let kept = Kept {
+            size,
+            analysed,
+            changes,
+        };
+        entry.lock().sizes.insert(id, kept);
+    }
+    Ok(size)
+}
+
+/// `counter` has read the first page.
+async fn beyond_a_page(
+    codec: &TableCodec,
+    access: Access,
+    mut counter: Counter<'_>,
+    mut analysed: Option<Analysed>,
+) -> Result<Size> {
+    let (table, view, session) = (codec.table(), counter.view, counter.session);
+    let (instance, _) = session.effects.session()?;
+    let entry = instance.runtime.statistics.entry(table);
     if let Access::Secondary(index) = access
         && let index = &table.indexes[index]
         && (index.predicate.is_some() || !index.is_ordered() || !index.is_usable())
     {
-        let kept = entry.lock().index_sizes.get(&index.id).copied();
-        if let Some((_, size)) = kept.filter(|(then, _)| Some(*then) == analysed) {
-            return Ok(size);
-        }
         counter.read(|_| false).await?;
-        match analysed {
-            _ if counter.seen.bytes() <= COUNTED_BYTES => {}
-            Some(now) => entry
-                .lock()
-                .index_sizes
-                .extend([(index.id, (now, counter.seen))]),
-            None => instance.analyze_now(table),
+        if analysed.is_none() && counter.seen.bytes() > COUNTED_BYTES {
+            instance.analyze_now(table);
         }
         return Ok(counter.seen);
     }
