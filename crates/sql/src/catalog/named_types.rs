@@ -248,11 +248,13 @@ pub(crate) fn renew(old: &mut SqlType, new: &SqlType) {
 }
 
 impl Table {
-    /// Of its columns and of its indexes' expressions.
+    /// Of its columns and of the expressions of its indexes and its partition key.
     pub fn types(&self) -> impl Iterator<Item = &SqlType> {
         let columns = self.columns.iter().map(|column| &column.sql_type);
         let keys = self.indexes.iter().flat_map(|index| &index.columns);
-        columns.chain(keys.filter_map(|column| match &column.key {
+        let parts = self.partitioning.iter().flat_map(|it| &it.keys);
+        let keys = keys.map(|it| &it.key).chain(parts);
+        columns.chain(keys.filter_map(|key| match key {
             IndexKey::Expression(_, sql_type) => Some(sql_type),
             IndexKey::Column(_) => None,
         }))
@@ -290,7 +292,9 @@ impl Table {
     pub fn types_mut(&mut self) -> Vec<&mut SqlType> {
         let columns = self.columns.iter_mut().map(|column| &mut column.sql_type);
         let keys = self.indexes.iter_mut().flat_map(|index| &mut index.columns);
-        let keys = keys.filter_map(|column| match &mut column.key {
+        let parts = self.partitioning.iter_mut().flat_map(|it| &mut it.keys);
+        let keys = keys.map(|it| &mut it.key).chain(parts);
+        let keys = keys.filter_map(|key| match key {
             IndexKey::Expression(_, sql_type) => Some(sql_type),
             IndexKey::Column(_) => None,
         });

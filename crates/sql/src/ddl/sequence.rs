@@ -404,7 +404,7 @@ pub(super) fn cast_relation_argument(
     if let Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(argument @ Expr::Value(_)))) =
         arguments.first_mut()
         && OF_RELATIONS.contains(&name)
-        && d.catalog.routines_named(d.database, &name).next().is_none()
+        && d.catalog.routines_named(d.database, name).next().is_none()
         && constant_text(argument).is_some()
         && let Ok(cast) = super::constraints::parse_expression(&format!("{argument}::regclass"))
     {

@@ -11,6 +11,7 @@ use crate::dml::{
 use crate::query::binder::unnested;
 use crate::query::casts::CastUdf;
 use crate::query::coerce::{CastContext, can_cast};
+use crate::query::literals::string_value;
 use crate::query::names;
 use crate::query::permission::Mark;
 use crate::query::planner::{AnalyzedQuery, Planner};
@@ -19,7 +20,7 @@ use sqlparser::ast;
 use std::sync::Arc;
 use syntax::{OVERRIDING_SYSTEM, OVERRIDING_USER};
 use types::routine::Event;
-use types::{Error, Result, SqlState, SqlType};
+use types::{Datum, Error, FormatContext, Result, SqlState, SqlType};
 
 pub fn plan(
     planner: &Planner<'_>,
@@ -89,7 +90,7 @@ pub fn plan(
                             .unzip();
                         columns = places;
                         let query = crate::dml::returning::select(items, Vec::new(), None)?;
-                        declare_selected(&query, &table, (&columns, explicit), declared);
+                        declare_selected(&query, &table, (&columns, explicit), declared)?;
                         let to = Destination {
                             table: &table,
                             columns: &columns,
@@ -106,7 +107,7 @@ pub fn plan(
             }
             None => {
                 declare_by_sources(planner, query, declared);
-                declare_selected(query, &table, (&columns, explicit), declared);
+                declare_selected(query, &table, (&columns, explicit), declared)?;
                 let mut analyzed = planner.query(query, declared)?;
                 if crate::query::in_order::leads_to_volatile_routine(analyzed.row_plans.bound()) {
                     analyzed.takes_turns = crate::query::in_order::can_take_turns(&analyzed.plan);
@@ -250,13 +251,13 @@ fn declare_selected(
     table: &Table,
     (columns, are_listed): (&[usize], bool),
     declared: &mut Vec<Option<SqlType>>,
-) {
+) -> Result<()> {
     let select = match query.body.as_ref() {
         ast::SetExpr::Select(select) => select,
         ast::SetExpr::Query(inner) => {
             return declare_selected(inner, table, (columns, are_listed), declared);
         }
-        _ => return,
+        _ => return Ok(()),
     };
     fn value<'s>(
         (item, position): (&'s ast::SelectItem, &usize),
@@ -277,7 +278,20 @@ fn declare_selected(
             declared[number - 1]
                 .get_or_insert_with(|| table.columns[position].sql_type.without_typmod());
         }
+        require_labels(expr, &table.columns[position].sql_type)?;
     }
+    Ok(())
+}
+
+/// A quoted literal is read as its column's type for each row. Labels are also read here, by which RENAME VALUE finds them.
+fn require_labels(value: &ast::Expr, column: &SqlType) -> Result<()> {
+    if let ast::Expr::Value(value) = value
+        && let Some(text) = string_value(&value.value)
+        && let SqlType::Enum(_) = column.element_type().as_ref().unwrap_or(column)
+    {
+        Datum::parse_text(text, column, &FormatContext::default())?;
+    }
+    Ok(())
 }
 
 fn check_width(
