@@ -434,7 +434,7 @@ async fn a_view_takes_a_copy_by_its_trigger() {
         CREATE TRIGGER f INSTEAD OF INSERT ON o FOR EACH ROW EXECUTE FUNCTION f()";
     client.ok(definitions).await;
     let said = copied(&mut client, "FORMAT csv", "1,a\n2,b\n1,c\n").await;
-    assert_eq!(said, ["COPY 2"]);
+    assert_eq!(said, ["COPY 3"]);
     assert_eq!(
         client.ok("SELECT name FROM o ORDER BY id").await,
         ["A", "B"]

@@ -42,6 +42,19 @@ fn a_cascade_finds_the_rows_that_came_while_it_waited_for_their_parent() {
 }
 
 #[test]
+fn a_cascade_that_meets_a_rule_lets_a_child_go_that_was_taken_away_meanwhile() {
+    let tables = family(CASCADE) + "; CREATE RULE told AS ON DELETE TO c DO NOTIFY gone";
+    for first in ["DELETE FROM c", "UPDATE c SET p = 2"] {
+        let (mut stage, answer) = race(&tables, first, DELETE);
+        assert_eq!(answer, "DELETE 1", "{first}");
+        assert_eq!(stage.ok(0, "SELECT count(*) FROM c WHERE p = 1"), ["0"]);
+    }
+    // PostgreSQL follows the row.
+    let in_block = format!("BEGIN; SELECT 1; {DELETE}");
+    assert_eq!(race(&tables, "UPDATE c SET id = 8", &in_block).1, "40001");
+}
+
+#[test]
 fn one_scan_for_many_parents_misses_no_child_that_gets_another_key() {
     let tables = family(CASCADE)
         + "; INSERT INTO p VALUES (3), (4); INSERT INTO c VALUES (8, 2), (9, 3), (10, 4)";

@@ -1,6 +1,7 @@
 //! Queries that lock rows: FOR UPDATE and its kin.
 //!
-//! A query of one table is run by the direct executor, unless that would sort rows which an index can spare. Any other is traced: it runs without its LIMIT, and shows beside
+//! A query of one table is run by the direct executor, unless that would sort rows which an index can spare.
+//! Any other is traced: it runs without its LIMIT, and shows beside
 //! its own columns which rows of which tables each of its rows is made of (`sources`). These are locked one after the other, in the
 //! order of the result, until there are enough; so rows beyond LIMIT, and those behind a row that is skipped, stay free.
 //! The row executor is asked for little more than LIMIT wants, and again for more if need be.

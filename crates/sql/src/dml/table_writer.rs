@@ -192,7 +192,8 @@ impl TableWriter {
                     None => {
                         self.write_run(writer, &mut run).await?;
                         self.row_in_turn = Some(number);
-                        writer.before_row(&target, None, Some(&mut row)).await?
+                        // PostgreSQL counts a view's row whatever its trigger returns.
+                        writer.before_row(&target, None, Some(&mut row)).await? || target.is_view
                     }
                 };
             }

@@ -119,9 +119,11 @@ fn plan_hoisted(
     let lost = [SqlState::UNDEFINED_COLUMN, SqlState::UNDEFINED_TABLE];
     match plan_parts(planner, hoisted, declared) {
         Err(error) if lost.contains(&error.state) => {
-            // Either a name is wrong, or a part has names of the query around it.
-            plan_parts(planner, &locked_parts::without_locks(query), declared)?;
-            plan_parts(planner, &locked_parts::with_calls(query)?, declared)
+            // Either a part has names of the query around it, or a name is wrong.
+            let with_calls = locked_parts::with_calls(query);
+            (with_calls.and_then(|it| plan_parts(planner, &it, declared))).or_else(|error| {
+                plan_parts(planner, &locked_parts::without_locks(query), declared).and(Err(error))
+            })
         }
         planned => planned,
     }

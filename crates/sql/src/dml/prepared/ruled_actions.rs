@@ -57,8 +57,15 @@ pub(super) fn function(
         volatility: Volatility::Volatile,
         ..Routine::default()
     };
-    let callee = Callee::new(planner.catalog, &Arc::new(routine), None)?;
-    Ok(Some(Arc::new(callee)))
+    Ok(Some(Arc::new(Callee {
+        // With their collations.
+        types: Vec::from_iter(
+            positions
+                .iter()
+                .map(|at| child.columns[*at].sql_type.clone()),
+        ),
+        ..Callee::new(planner.catalog, &Arc::new(routine), None)?
+    })))
 }
 
 fn statement(

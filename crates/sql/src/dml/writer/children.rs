@@ -10,11 +10,12 @@ use crate::direct::query::matches;
 use crate::dml::prepared::{Incoming, Prepared};
 use crate::dml::{MAX_RESTARTS, key_types, violations};
 use crate::routines::Callee;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use txn::LockedRow;
 use txn::kv::{Isolation, Key, LockMode, Span};
 use types::routine::Event;
-use types::{Datum, Error, Result, Row};
+use types::{Datum, Error, Result, Row, SqlState};
 
 /// In PostgreSQL the action of a foreign key is a trigger, which `pg_trigger_depth()` counts. AFTER triggers fire once it has ended.
 struct WithinAction<'a>(&'a StatementContext);
@@ -86,8 +87,18 @@ impl Writer<'_> {
                 .as_ref()
                 .filter(|_| action == ReferentialAction::Cascade);
             Box::pin(self.act_by_rules(incoming, function, &values, cascaded)).await?;
+            let left = self.left_children(incoming, &values).await?;
+            let before = BTreeSet::from_iter(children);
+            // Such a statement passes over a row that gets another key while it waits.
+            if left.iter().any(|it| !before.contains(it)) {
+                let message = "could not serialize access due to concurrent update";
+                return Err(Error::new(SqlState::SERIALIZATION_FAILURE, message));
+            }
             // PostgreSQL leaves those that a rule has kept without their parent.
-            return self.require_no_orphans(parent, incoming, &values).await;
+            return match left.is_empty() {
+                true => Ok(()),
+                false => Err(self.still_referenced(parent, incoming, &values)),
+            };
         }
         match action {
             ReferentialAction::NoAction if self.has_heir(incoming, &values).await? => Ok(()),
@@ -127,26 +138,22 @@ impl Writer<'_> {
                     }
                 }
                 // The default may be the very key that has gone.
-                if action == ReferentialAction::SetDefault {
-                    self.require_no_orphans(parent, incoming, &values).await?;
+                if action == ReferentialAction::SetDefault
+                    && !self.left_children(incoming, &values).await?.is_empty()
+                {
+                    return Err(self.still_referenced(parent, incoming, &values));
                 }
                 Ok(())
             }
         }
     }
 
-    /// 23503 if rows still refer to these values after an action, and no row has them.
-    async fn require_no_orphans(
-        &mut self,
-        parent: &Prepared,
-        incoming: &Incoming,
-        values: &[Datum],
-    ) -> Result<()> {
-        match self.children(incoming, values).await?.is_empty()
-            || self.has_heir(incoming, values).await?
-        {
-            true => Ok(()),
-            false => Err(self.still_referenced(parent, incoming, values)),
+    /// The rows that still refer to these values after an action, unless another row has them.
+    async fn left_children(&mut self, incoming: &Incoming, values: &[Datum]) -> Result<Vec<Key>> {
+        let children = self.children(incoming, values).await?;
+        match children.is_empty() || self.has_heir(incoming, values).await? {
+            true => Ok(Vec::new()),
+            false => Ok(children),
         }
     }
 
@@ -170,8 +177,12 @@ impl Writer<'_> {
             }
         }
         let _depth = WithinAction::enter(self.ctx);
-        let _loan = self.ctx.lend(self.txn);
-        self.ctx.call(function, arguments, None).await.map(drop)
+        let loan = self.ctx.lend(self.txn);
+        self.ctx.call(function, arguments, None).await?;
+        drop(loan);
+        // It may have waited for others that took children away.
+        self.lookups = None;
+        self.see_newest().await
     }
 
     /// Whether a routine of this statement has dropped the child table. 55006 if one has changed it, or has made another table refer to
